@@ -97,7 +97,7 @@ pub struct HealthReport {
     pub application_version: u32,
     /// Whether the sender agrees that the cluster raises its level by itself.
     pub upgrade_consent: UpgradeConsent,
-    /// Whether the sender's program agrees with the recorded outcomes.
+    /// Whether the sender is fit to serve clients and to lead.
     pub fitness: Fitness,
 }
 

@@ -68,7 +68,7 @@ pub enum OutcomeMessage {
     },
 }
 
-/// Whether a node's program agrees with the recorded outcomes.
+/// Whether a node is fit to serve clients and to lead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Fitness {
     /// The node can lead, or checks no outcomes.
@@ -78,6 +78,10 @@ pub enum Fitness {
     Reluctant,
     /// It has computed another result. It votes and stores entries, but neither serves nor leads.
     SetAside,
+    /// Its settings make it refuse clients that other nodes serve. It leads only if none of those can.
+    RefusesClients,
+    /// It leads, but answers no requests, because its data is disputed.
+    Disputed,
 }
 
 impl OutcomeRecord {

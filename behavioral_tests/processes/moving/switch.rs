@@ -312,6 +312,21 @@ fn it_asks_before_it_changes_anything_and_carries_users_over() {
 
 #[test]
 #[ignore = "needs redis-server"]
+fn idle_timeouts_do_not_abort_it_while_it_asks() {
+    let it = Move::begin(Redis::start(&[]), 1);
+    assert_eq!(it.cluster.ask(1, &["CONFIG", "SET", "timeout", "1"]), ok());
+    assert_eq!(it.redis.ask(&["CONFIG", "SET", "timeout", "1"]), ok());
+    let mut terminal = Terminal::start(&mut it.command(&[LONG]));
+    terminal.shows("Switch now?");
+    for _ in 0..2 {
+        assert!(it.cluster.client(1).receive().is_err(), "an idle connection is closed");
+    }
+    terminal.types("y\r");
+    terminal.ends_with(0);
+}
+
+#[test]
+#[ignore = "needs redis-server"]
 fn a_difference_stops_it_before_the_fence_unless_its_key_is_left_out() {
     let it = Move::begin(Redis::start(&[]), 1);
     write_in_secret(&it.redis, "odd\n");

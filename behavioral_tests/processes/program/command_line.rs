@@ -355,6 +355,24 @@ fn a_bad_configuration_exits_64_with_file_line_key_and_what_was_expected() {
 }
 
 #[test]
+fn check_config_reads_the_env_files_of_all_services() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let node = "RAFT_STANDALONE=true\nRAFT_DATA=/data\nBACKUP_KEEP=3\n";
+    for (text, code, words) in [
+        ("BACKUP_TO=s3:my-bucket/raft\nRCLONE_CONFIG_S3_TYPE=s3\n", 0, "describes no node"),
+        ("FOLLOW_URL=redis://old.example:6379\nRAFT_AT=a.example\n", 0, "describes no node"),
+        ("BACKUP_TO=s3:bucket # off site\n", 64, "a comment would become part of the value"),
+        (node, 0, "node.standalone = true"),
+        (&format!("{node}OPTIONS=--peer-listen 0.0.0.0:16379\n"), 0, "OPTIONS are not checked"),
+    ] {
+        fs::write(&file, text).expect("the file");
+        let output = raft().arg("check-config").arg(file.path()).output().expect("it runs");
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(format!("{output:?}").contains(words), "{output:?}");
+    }
+}
+
+#[test]
 fn check_config_says_where_each_value_comes_from() {
     let directory = tempfile::tempdir().expect("a folder");
     let file = directory.path().join("n1.toml");

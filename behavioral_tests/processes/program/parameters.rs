@@ -120,7 +120,7 @@ fn without_a_leader_a_change_holds_at_one_node_until_the_cluster_sets_another() 
 }
 
 #[test]
-fn a_witness_follows_the_cluster_but_cannot_change_it() {
+fn a_witness_follows_the_cluster_and_refers_changes_to_a_data_node() {
     let mut cluster = Cluster::create(&builder(3, &[]).witness(true));
     cluster.start_all();
     assert_eq!(
@@ -130,9 +130,13 @@ fn a_witness_follows_the_cluster_but_cannot_change_it() {
     await_value(&cluster, 3, "timeout", "300");
     assert_eq!(value(&mut cluster.admin(1), "replica-target"), bulk("redis-7.4"));
     assert_eq!(value(&mut cluster.admin(2), "replica-target"), bulk("redis-7.0"));
-    assert_eq!(ask(&mut cluster.admin(3), &["CONFIG", "SET", "timeout", "400"]), ok());
-    cluster.log_where(3, |line| line.contains("timeout is 400 on this node only"));
-    assert_eq!(value(&mut cluster.admin(1), "timeout"), bulk("300"));
+    let cli = |line: &str| {
+        succeeds(raft().args(["cli", "--at", &cluster.address(3)]).args(line.split(' ')))
+    };
+    cli("config set timeout 400");
+    (1..=3).for_each(|node| await_value(&cluster, node, "timeout", "400"));
+    assert!(cli("config get maxmemory-policy").contains("noeviction"));
+    assert!(matches!(ask(&mut cluster.admin(3), &["CONFIG", "GET", "*"]), Reply::Array(_)));
 }
 
 #[test]

@@ -90,10 +90,11 @@ fn a_follower_forwards_only_what_the_user_may_do() {
 #[test]
 fn a_witness_without_a_password_does_not_open_the_leader() {
     let mut cluster = Cluster::create(&builder(3, &[]).witness(true));
-    [1, 2].into_iter().for_each(|node| cluster.set(node, "RAFT_CLIENT_PASSWORD", "hush"));
+    // While node 2 has no password, the cluster requires none.
+    cluster.set(1, "RAFT_CLIENT_PASSWORD", "hush");
     let secret = "5f1c0e7a9b3d48e2a6c47d10b8f3e95c";
     (1..=3).for_each(|node| cluster.set(node, "RAFT_CLUSTER_SECRET", secret));
-    cluster.start_all();
+    [1, 3].into_iter().for_each(|node| cluster.start(node));
     await_some("a refusal", || {
         let mut stranger = Client::connect(&cluster.address(3), TIMEOUT).ok()?;
         let Reply::Error(error) = stranger.call(&["RAFT.SET", "lease", "0"]).ok()? else {
@@ -101,6 +102,32 @@ fn a_witness_without_a_password_does_not_open_the_leader() {
         };
         error.starts_with("NOPERM this node does not require client.password").then_some(())
     });
+}
+
+#[test]
+fn a_level_that_this_version_does_not_serve_fails_every_check() {
+    let cluster = Cluster::start_new(3, &[]);
+    let (leader, _) = (cluster.leader(), cluster.caught_up());
+    let address = cluster.address(leader);
+    let at_level_12 = FakeServer::start(move |words| {
+        let mut reply = Client::connect(&address, TIMEOUT).ok()?.call(words).ok()?;
+        if let Reply::Bulk(bytes) = &mut reply
+            && let Ok(mut status) = serde_json::from_slice::<serde_json::Value>(bytes)
+            && let Some(level) = status.get_mut("level")
+        {
+            *level = 12.into();
+            *bytes = status.to_string().into();
+        }
+        let mut bytes = Vec::new();
+        reply.encode(&mut bytes);
+        Some(bytes)
+    });
+    let ask = |words: &[&str]| run(&[words, &["--at", &at_level_12.address]].concat());
+    let problem = "at level 12, and this version refuses clients below level 13";
+    failed(&ask(&["status", "--can-stop", "1"]), 69, problem);
+    let status = done(&ask(&["status"]));
+    assert!(status.contains(problem) && status.contains("survives 0 more"), "{status}");
+    assert!(String::from_utf8_lossy(&ask(&["doctor"]).stdout).contains(problem));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::process::Output;
 
 use client::{Client, Reply};
 
-use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
+use crate::common::cluster::{Cluster, ask, await_some, builder, bulk, ok};
 use crate::common::raft;
 use crate::program::output::{done, failed};
 
@@ -70,6 +70,66 @@ fn a_rebuilt_host_without_the_password_serves_no_data() {
     cluster.kill_all();
     cluster.start(3);
     assert_refused(&mut cluster.client(3), &["READONLY"], "NOAUTH this node has no password");
+}
+
+#[test]
+fn a_node_without_the_password_neither_leads_nor_is_relied_on() {
+    let mut cluster = Cluster::bootstrap(3, &[SECRET, (PASSWORD, "hush")]);
+    cluster.start_all();
+    await_reports(&cluster, 1, 3);
+    restart(&mut cluster, 3, "");
+    let at_1 = |cluster: &Cluster, line: &str| run(cluster, 1, &[SECRET], line);
+    await_some("the verdict", || {
+        let can_stop = at_1(&cluster, "status --can-stop 3").status.success();
+        let text = String::from_utf8(at_1(&cluster, "status").stdout).ok()?;
+        (can_stop && text.contains("survives 0 more") && !text.contains("leader 3")).then_some(())
+    });
+    failed(&at_1(&cluster, "status --can-stop 2"), 69, "must keep running");
+    failed(&at_1(&cluster, "transfer 3"), 69, "can serve clients");
+
+    // Of the nodes 1 and 3, only the latter has the newest write, so it wins the election.
+    cluster.kill(1);
+    assert_eq!(ask(&mut logged_in(&cluster, 2, "hush"), &["SET", "a", "1"]), ok());
+    cluster.kill(2);
+    cluster.start(1);
+    await_some("another leader", || {
+        String::from_utf8(at_1(&cluster, "status").stdout).ok()?.contains("leader 1;").then_some(())
+    });
+}
+
+#[test]
+fn a_rebuilt_witness_without_the_password_lets_no_stranger_in() {
+    let mut cluster = Cluster::create(&builder(3, &[SECRET, (PASSWORD, "hush")]).witness(true));
+    cluster.start_all();
+    await_reports(&cluster, 1, 2);
+    assert_eq!(ask(&mut logged_in(&cluster, 1, "hush"), &["SET", "a", "1"]), ok());
+    let can_stop = |cluster: &Cluster| {
+        run(cluster, 1, &[SECRET], "status --can-stop 2").status.success().then_some(())
+    };
+    await_some("a healthy witness", || can_stop(&cluster));
+    cluster.kill(3);
+    fs::remove_dir_all(cluster.data_directory(3)).expect("a directory");
+    cluster.set(3, PASSWORD, "");
+    cluster.start(3);
+    let assert_all_refused = |cluster: &Cluster| {
+        for line in [
+            "RAFT.TAKEOVER FILES",
+            "RAFT.TAKEOVER READ superblock 0",
+            "ACL LIST",
+            "RAFT.STATUS",
+            "RAFT.TRANSFER",
+            "CONFIG SET timeout 1",
+        ] {
+            let words = Vec::from_iter(line.split(' '));
+            assert_refused(&mut cluster.admin(3), &words, "NOAUTH this node has no password");
+        }
+    };
+    // It serves no data anyway, so the cluster still relies on it.
+    await_some("a healthy witness", || can_stop(&cluster));
+    assert_all_refused(&cluster);
+    cluster.kill_all();
+    cluster.start(3);
+    assert_all_refused(&cluster);
 }
 
 #[test]

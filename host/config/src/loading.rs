@@ -59,6 +59,11 @@ pub fn check(file: Option<&Path>) -> Result<Loaded, ConfigError> {
     if let Some(file) = file.filter(|file| is_of_package(file)) {
         systemd::require_no_dropped_line(file)?;
     }
+    let has_flags = |it: &Variables| it.get(systemd::OPTIONS).is_some_and(|it| !it.0.is_empty());
+    if has_flags(&sources.service) || has_flags(&sources.document.variables) {
+        let warning = "the flags in OPTIONS are not checked, and may override the settings shown";
+        sources.document.warnings.push(warning.to_owned());
+    }
     match read_here(&sources, &[], this_host::identify) {
         Err(_) if sources.document.is_env_file => {
             let warning = "this host is not one of cluster.members, so the settings of the first \

@@ -8,12 +8,15 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::str::Chars;
 
+use crate::local_node::CONFIG_VARIABLE;
 use crate::protective_variables::is_credential;
-use crate::{ConfigError, KEYS, misspelled_variables};
+use crate::{ConfigError, KEYS, MEMBERS_VARIABLE, file, misspelled_variables};
 
+/// The variable with the flags that the package's unit passes to `raft serve`.
+pub(crate) const OPTIONS: &str = "OPTIONS";
 /// The prefixes of the variables that the package's units use, besides this program's own.
 const OTHER_PREFIXES: [&str; 7] =
-    ["OPTIONS", "ARCHIVE_", "AWS_", "BACKUP_", "FOLLOW_", "RCLONE_", "REDIS_"];
+    [OPTIONS, "ARCHIVE_", "AWS_", "BACKUP_", "FOLLOW_", "RCLONE_", "REDIS_"];
 const LINE_ENDS: [char; 2] = ['\n', '\r'];
 const BLANKS: [char; 2] = [' ', '\t'];
 const COMMENTS: [char; 2] = ['#', ';'];
@@ -76,6 +79,15 @@ pub fn require_no_dropped_line(path: &Path) -> Result<(), ConfigError> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) => Err(ConfigError::new(path.display(), format!("cannot be read: {error}"))),
     }
+}
+
+/// Returns whether a text is the env file of a service that runs no node, such as `backup.env`.
+pub fn is_for_other_service(text: &str) -> bool {
+    let lines = || file::lines(text).map(|(_, line)| exported(line).unwrap_or(line));
+    let has =
+        |prefixes: &[&str]| lines().any(|it| prefixes.iter().any(|name| it.starts_with(name)));
+    has(&OTHER_PREFIXES)
+        && !has(&["[", OPTIONS, MEMBERS_VARIABLE, CONFIG_VARIABLE, "RAFT_STANDALONE"])
 }
 
 /// Returns the assignments of a text in their order, or an error for the first line that is misread.

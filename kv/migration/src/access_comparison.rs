@@ -133,10 +133,11 @@ impl AccessComparison {
                     "it is limited to some databases, and the cluster does not support such rules"
                 );
             }
-            if *is_ours && account.is_default() {
-                // The `reset` of `default` must not lock out the clients that use the nodes'
-                // password.
-                account.rules.push(redis_server::KEEP_NODE_PASSWORD.into());
+            // The `reset` of `default` must not lock out the clients that use the nodes' password.
+            // A node of 0.5.0 does not know this rule, and keeps its password anyway.
+            let keep = [redis_server::KEEP_NODE_PASSWORD.to_vec()];
+            if *is_ours && account.is_default() && acl_translation::dry_run(client, &keep).is_ok() {
+                account.rules.extend(keep);
             }
             acl_translation::dry_run(client, &account.request()[3..])?;
             if *is_ours {

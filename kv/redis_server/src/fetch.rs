@@ -67,7 +67,6 @@ pub enum Fetch {
 pub enum LocalOnlyReason {
     LevelTooLow,
     NoLeader,
-    Witness,
     InTransaction,
 }
 
@@ -76,7 +75,6 @@ impl fmt::Display for LocalOnlyReason {
         f.write_str(match self {
             LocalOnlyReason::LevelTooLow => "the cluster is below level 14; see `raft upgrade`",
             LocalOnlyReason::NoLeader => "this node has no leader",
-            LocalOnlyReason::Witness => "it was set at a witness",
             LocalOnlyReason::InTransaction => "it was set inside MULTI",
         })
     }

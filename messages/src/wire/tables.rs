@@ -123,6 +123,8 @@ kinds! { Fitness {
     1 [] (Fit)
     2 [] (Reluctant)
     3 [] (SetAside)
+    4 [] (RefusesClients)
+    5 [] (Disputed)
 } }
 
 record! { ConsistencyCheck [number, index, depth] }

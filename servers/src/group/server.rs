@@ -25,6 +25,7 @@ mod on_disk;
 mod outcomes;
 mod read_only_turns;
 mod reads;
+mod refusing_clients;
 mod repairs;
 mod requests;
 mod slow_machine;

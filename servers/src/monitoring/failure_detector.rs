@@ -22,7 +22,7 @@ pub type Presence = BTreeMap<NodeId, MemberState>;
 /// What a node sees of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberState {
-    /// The member is not reached, is silent, or has wrong data.
+    /// The member is not reached, is silent, has wrong data, or is a follower that refuses clients.
     pub is_down: bool,
     /// The member's kind, which decides whose clients are sent to it.
     pub kind: NodeKind,
@@ -65,6 +65,7 @@ impl FailureDetector {
             let id = peer.map_or(status.id, |peer| peer.id);
             let (condition, sentinel) = server.report_of(id).unzip();
             let is_down = condition == Some(DataCondition::DivergedState)
+                || (server.refuses_clients(id) && status.leader != Some(id))
                 || peer.is_some_and(|peer| is_away(peer, condition.is_some()));
             (id, (is_down, server.kind_of(id)), sentinel)
         };

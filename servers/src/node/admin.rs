@@ -51,6 +51,8 @@ pub enum AdminRequest {
     Detach(bool),
     /// See [`Server::set_outdated_archiver`].
     OutdatedArchiver(bool),
+    /// See [`Server::set_refuses_clients`].
+    RefusesClients(bool),
     /// See [`Server::clear_removed_damage`].
     ClearRemovedDamage,
     /// A deep check of all nodes.
@@ -125,6 +127,7 @@ impl PendingAdminRequests {
             AdminRequest::Transfer => server.ask_for_transfer(),
             AdminRequest::Detach(is_detached) => server.detach(is_detached),
             AdminRequest::OutdatedArchiver(exists) => server.set_outdated_archiver(exists),
+            AdminRequest::RefusesClients(refuses) => server.set_refuses_clients(refuses),
             AdminRequest::ClearRemovedDamage => server.clear_removed_damage(),
             AdminRequest::Verify(to) => match server.verify() {
                 Ok(asked) => self.checks.push((asked, to)),

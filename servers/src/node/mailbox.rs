@@ -279,6 +279,12 @@ impl Mailbox {
         self.wake();
     }
 
+    /// Tells the node whether its settings make it refuse clients that other nodes may serve.
+    pub fn set_refuses_clients(&self, refuses: bool) {
+        lock(&self.shared.queue).admin_requests.push(AdminRequest::RefusesClients(refuses));
+        self.wake();
+    }
+
     /// Lets the node count as intact again if compaction has removed its damaged segments.
     pub fn clear_removed_damage(&self) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::ClearRemovedDamage);

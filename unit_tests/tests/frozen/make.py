@@ -183,6 +183,8 @@ VALUES = {
     "content/health/held_by_archiver": (*HEALTH_WITHOUT_CONSENT, (4,)),
     "content/health/reluctant": (*HEALTH_WITHOUT_CONSENT, (1,), (2,)),
     "content/health/set_aside": (*HEALTH_WITHOUT_CONSENT, (1,), (3,)),
+    "content/health/refuses_clients": (*HEALTH_WITHOUT_CONSENT, (1,), (4,)),
+    "content/health/disputed": (*HEALTH_WITHOUT_CONSENT, (1,), (5,)),
     "content/outcomes/records": (15, (1, (9, 300, [RECORD, *DIGESTS]), 70_000)),
     "content/outcomes/request": (15, (2, 300, True)),
     "content/outcomes/repair": (15, (3, 70_000, DIGESTS[0])),

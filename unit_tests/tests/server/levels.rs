@@ -3,9 +3,7 @@
 
 use std::time::Duration;
 
-use messages::health::UpgradeConsent;
-use messages::{Boot, Level, LogTime, NodeId};
-use servers::group::admin::auto_upgrade::{MemberReadiness, plan};
+use messages::{Boot, Learner, Level, Membership, NodeId};
 use servers::group::admin::requests::Order;
 use servers::group::api::{NodeRefusal, Outcome, PendingUpgrade, UpgradeBlocker};
 use servers::group::server::ServerSettings;
@@ -170,23 +168,23 @@ fn any_member_can_hold_the_upgrade_back() {
 }
 
 #[test]
-fn a_standby_holds_the_upgrade_back_only_while_it_is_heard() {
-    let voter = MemberReadiness {
-        node: NodeId(1),
-        is_standby: false,
-        supports_level: Some(true),
-        consent: UpgradeConsent::From(LogTime(7)),
-    };
-    let with_standby = |supports_level, consent| {
-        let standby =
-            MemberReadiness { node: NodeId(2), is_standby: true, supports_level, consent };
-        plan(LogTime(5), [voter, standby])
-    };
-    let after = |micros| PendingUpgrade::In(Duration::from_micros(micros));
-    assert_eq!(with_standby(None, UpgradeConsent::Unknown), after(2));
-    assert_eq!(with_standby(Some(true), UpgradeConsent::From(LogTime(9))), after(4));
-    assert_eq!(
-        with_standby(Some(false), UpgradeConsent::Unknown),
-        PendingUpgrade::WaitsFor(vec![(NodeId(2), UpgradeBlocker::OlderVersion)])
-    );
+fn a_standby_holds_the_upgrade_back_also_while_it_is_silent() {
+    let mut bench = just_upgraded();
+    let learners = [Learner::new_standby_placeholder(NodeId(3))].into();
+    let wanted = Membership { learners, ..Membership::of([1, 2].map(NodeId)) };
+    bench.run_for(2_000);
+    bench.server_mut(1).administer(Order::Change(wanted.into()));
+    bench.run_for(500);
+    assert!(bench.server(1).replica().is_standby(NodeId(3)));
+    bench.node(3).setup.settings.auto_upgrade = None;
+    restart(&mut bench, 3);
+    bench.run_for(DELAY_MILLIS);
+    bench.stop(3);
+    bench.run_for(5_000);
+    assert_eq!(level(&bench, 1), Level::OLDEST_SERVED);
+    let silent = vec![(NodeId(3), UpgradeBlocker::Silent)];
+    assert_eq!(pending(&bench), Some(PendingUpgrade::WaitsFor(silent)));
+    bench.server_mut(1).administer(Order::RaiseLevel);
+    bench.run_for(500);
+    assert_eq!(level(&bench, 1), Level::NEWEST);
 }

@@ -170,3 +170,41 @@ fn a_huge_cluster_with_a_broken_link_is_underestimated_rather_than_searched() {
     assert_eq!(situation(41, &[]).verdict().survives, 20);
     assert_eq!(situation(41, &[(2, 3)]).verdict().survives, 2);
 }
+
+#[test]
+fn a_node_that_refuses_clients_is_not_relied_on_but_can_be_stopped() {
+    for (refusing, dispensable) in
+        [(ids([3]), ids([3])), (ids([2, 3]), ids([2, 3])), (ids([1, 2, 3]), ids([1, 2, 3]))]
+    {
+        let mut situation = situation(3, &[]);
+        situation.evidence.refusing_clients = refusing;
+        let verdict = situation.verdict();
+        assert_eq!((verdict.obstacle, verdict.survives, verdict.copies), (None, 0, 3));
+        assert_eq!(verdict.dispensable, dispensable);
+    }
+}
+
+#[test]
+fn a_node_that_refuses_clients_leads_only_while_no_other_would_serve_them() {
+    let mut bench = Bench::newest(3);
+    let leader = |bench: &Bench| bench.leader_among(&bench.running());
+    (1..=3).for_each(|node| bench.server_mut(node).set_refuses_clients(true));
+    bench.stop(1);
+    bench.run_for(REPORTED);
+    let first = leader(&bench).expect("a leader");
+    bench.run_for(REPORTED);
+    assert_eq!(leader(&bench), Some(first));
+
+    bench.restart(1);
+    bench.run_for(REPORTED);
+    assert_eq!(leader(&bench), Some(1));
+    assert_eq!(verdict(&bench).survives, 0);
+    bench.server_mut(1).administer(Order::HandOver(Some(NodeId(3))));
+    bench.run_for(100);
+    let (_, result) = bench.server_mut(1).finished_admin_requests().pop().expect("a result");
+    assert_eq!(result, Err(AdminError::NoSuccessor));
+
+    (2..=3).for_each(|node| bench.server_mut(node).set_refuses_clients(false));
+    bench.run_for(REPORTED);
+    assert_eq!(verdict(&bench).survives, 1);
+}

@@ -385,6 +385,8 @@ fn server_cases() -> Vec<Case> {
         case("content/health/held_by_archiver", consenting(UpgradeConsent::HeldByArchiver)),
         case("content/health/reluctant", with_fitness(Fitness::Reluctant)),
         case("content/health/set_aside", with_fitness(Fitness::SetAside)),
+        case("content/health/refuses_clients", with_fitness(Fitness::RefusesClients)),
+        case("content/health/disputed", with_fitness(Fitness::Disputed)),
         case("content/outcomes/records", {
             let kinds =
                 [DigestKind::Absent, DigestKind::Cheap, DigestKind::Costly, DigestKind::Pending];

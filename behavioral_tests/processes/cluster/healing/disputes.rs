@@ -31,7 +31,12 @@ fn is_marked(cluster: &Cluster, node: usize) -> bool {
 /// Returns a cluster with a witness in which a rebuild has not helped, with the node whose snapshot is
 /// wrong, and the one that has the correct data.
 fn with_wrong_snapshot() -> (Cluster, usize, usize) {
-    let (mut cluster, wrong, right) = beside_witness(&[]);
+    make_snapshot_wrong(beside_witness(&[]))
+}
+
+fn make_snapshot_wrong(
+    (mut cluster, wrong, right): (Cluster, usize, usize),
+) -> (Cluster, usize, usize) {
     flip_in_memory(&mut cluster, wrong);
     assert!(run(&cluster, wrong, &["snapshot"]).status.success());
     run(&cluster, wrong, &["verify"]);
@@ -115,6 +120,13 @@ fn a_wrong_snapshot_stops_both_nodes_until_an_operator_empties_one() {
         assert_eq!(backup_has_value(&cluster, node, &[]), None);
         assert_eq!(backup_has_value(&cluster, node, &["--allow-stale"]), Some(node == right));
     }
+    // After a restart, the witness cannot tell whether the cluster requires a login.
+    cluster.kill(3);
+    cluster.start(3);
+    await_some("the witness's refusal", || {
+        let reply = cluster.admin(3).call(&["RAFT.TAKEOVER", "FILES"]).ok()?;
+        matches!(reply, Reply::Error(text) if text.contains("data differs")).then_some(())
+    });
 
     cluster.kill_at_once(&[wrong, right]);
     let recover = |nodes: &[usize]| {
@@ -133,6 +145,19 @@ fn a_wrong_snapshot_stops_both_nodes_until_an_operator_empties_one() {
     cluster.start(right);
     cluster.start_node(wrong).expect("it starts");
     await_agreement(&cluster);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_witness_does_not_wait_for_the_users_of_a_disputed_leader() {
+    let (cluster, leader, follower) = beside_witness(&[]);
+    assert_eq!(cluster.ask(leader, &["ACL", "SETUSER", "ann", "on", ">pw", "+@all"]), ok());
+    let (cluster, ..) = make_snapshot_wrong((cluster, leader, follower));
+    await_some("the witness's part of a restore", || {
+        cluster.info(3).leader()?;
+        let reply = cluster.admin(3).call(&["RAFT.TAKEOVER", "FILES"]).ok()?;
+        matches!(reply, Reply::Bulk(_)).then_some(())
+    });
 }
 
 #[test]

@@ -115,6 +115,22 @@ fn hosts_that_a_recovery_has_left_out_stop_and_rejoin() {
 
 #[test]
 #[ignore = "slow"]
+fn a_witness_that_a_restore_has_left_out_is_told_how_to_return() {
+    let site = Site::new();
+    let start =
+        |node| site.start(node, &[("RAFT_WITNESS", if node == 2 { "true" } else { "false" })]);
+    let [_a, _b, c] = [0, 1, 2].map(start);
+    site.awaits(0, &["status"], |status| status.contains("survives 1 more failure"));
+    site.ok(0, "backup monday.raft");
+    drop(c);
+    site.ok(0, "restore monday.raft --cluster --without c --yes");
+    let mut c = start(2);
+    logs(&mut c, "has superseded this one");
+    failed(&site.run(0, &["takeover", "--rejoin", "--yes"]), 1, "node c is a witness");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_recovery_keeps_the_writes_that_only_the_witness_has() {
     let site = Site::new();
     let start =

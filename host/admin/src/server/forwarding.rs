@@ -27,7 +27,6 @@ pub enum Caller {
 }
 
 /// Returns a kind of protection that the leader would demand of this caller, but this node has not.
-/// A witness, for example, needs no password.
 fn missing_protection<'a>(own: &Locks, leader: &'a Locks, caller: Caller) -> Option<&'a str> {
     let is_on = |locks: &Locks, key: &str| locks.get(key) == Some(&true);
     let is_missing = |key: &&str| match (*key, caller) {

@@ -22,6 +22,9 @@ use crate::source_server::{Info, Server};
 const MAX_LAG_SETTING: (&str, &str) = ("min-replicas-max-lag", "10");
 /// Time between two checks of a replica that is behind.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// Time between two requests that keep a server from closing a connection as idle, which it may do
+/// after a second.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(200);
 /// Time without progress after which a lagging replica counts as stalled.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -85,11 +88,19 @@ fn check_following(status: &Status, server: &Server, replication: &Info) -> anyh
 pub fn connect_sides(server: &Server, ours: &RaftCluster) -> anyhow::Result<SwitchSides> {
     let (clients, server) = ([server.connect()?, ours.connect()?], server.clone());
     let (mut link, mut run) = (Link::new(ours.cluster()?), None);
-    let catch_up = move |[old, _]: &mut [&mut Client; 2]| {
+    let mut pinged = Instant::now();
+    let catch_up = move |[old, node]: &mut [&mut Client; 2]| {
         let replication = server.info(old, "replication")?;
         let goal = replication.number("master_repl_offset").context("INFO reports no offset")?;
         let mut last = (None, Instant::now());
         loop {
+            if pinged.elapsed() >= KEEP_ALIVE_INTERVAL {
+                pinged = Instant::now();
+                for client in [&mut **old, &mut **node] {
+                    requests::send(client, &[request!["PING"]])?;
+                    requests::receive(client, 1)?; // a refusal serves the purpose too
+                }
+            }
             let status = link.status()?;
             // Tolerate `Loading` after the first check, since a large transaction is also loaded in
             // parts.

@@ -4,7 +4,7 @@ use std::io;
 
 use admin::server::audit::admin_request;
 use messages::Operation;
-use servers::group::api::{Batch, Outcome};
+use servers::group::api::{Batch, NodeRefusal, Outcome};
 use store::arguments::Arguments;
 
 use super::Connection;
@@ -98,11 +98,12 @@ impl<B: Backend> Connection<B> {
         let (server, backend) = (&*self.permit.server, &*self.backend);
         let local_only_reason = if changes.shared.is_empty() {
             None
-        } else if server.settings.access.is_witness {
-            Some(LocalOnlyReason::Witness)
         } else {
             match memory_limit::read_gauge(server, backend).await {
                 Ok(gauge) => gauge.parameters.is_none().then_some(LocalOnlyReason::LevelTooLow),
+                Err(refusal @ Outcome::Refused(NodeRefusal::Witness)) => {
+                    return (Some(refusal), None);
+                }
                 Err(Outcome::NoLeader { .. } | Outcome::Refused(_)) if !changes.changes_store() => {
                     Some(LocalOnlyReason::NoLeader)
                 }

@@ -75,8 +75,14 @@ impl<B: Backend> Connection<B> {
             return Ok(UsersFetch::Succeeded);
         };
         // A node that withholds its data gets no answer from any leader. It must still admit the
-        // commands that compare its data, as it would without one.
+        // commands that compare its data, as it would without one. But a witness has no users in its
+        // log, so one that has not fetched them may be open only because it knows none.
+        let is_uninformed = !self.permit.server.kind().holds_data()
+            && access_control.has_never_fetched_users()
+            && !access_control.mirror.has_users()
+            && !access_control.is_locked();
         if matches!(outcome, Outcome::Refused(NodeRefusal::WrongData))
+            && !is_uninformed
             && !access_control
                 .requires_fetch(policy, &Status { leader: None, ..self.backend.status() })
         {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use admin::server::audit::Change;
 use config::ClientMode;
 use console::units;
+use servers::group::api::{NodeRefusal, Outcome};
 use store::Deferral;
 use store::arguments::Arguments;
 use store::capacity::{Policy, Setting};
@@ -113,11 +114,20 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     let is_known = confirmed.is_some() || server.has_data(call.node.status);
     let Gauge { capacity, notifications: telling, .. } =
         confirmed.unwrap_or_else(|| server.memory.gauge());
-    // These settings are part of the replicated state, which a witness does not have.
-    let replicated = match server.kind().holds_data() {
-        true => [memory_parameters(capacity.setting), event_parameters(telling)].concat(),
-        false => Vec::new(),
-    };
+    let mut replicated = [memory_parameters(capacity.setting), event_parameters(telling)].concat();
+    // A witness does not have these settings. A pattern only leaves them out.
+    if !server.kind().holds_data() {
+        let is_replicated = |asked: &[u8]| {
+            replicated.iter().any(|(it, _)| asked.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        if call.arguments.clone().any(is_replicated) {
+            let refusal = Outcome::Refused(NodeRefusal::Witness);
+            let info = OperationInfo { name: "config", writes: false };
+            Replies::of(Some(&refusal), server).next(info, call.out);
+            return;
+        }
+        replicated.clear();
+    }
     if !is_known && !matching_parameters(&replicated, call.arguments.clone()).is_empty() {
         return reply::error(call.out, &server.not_caught_up_error());
     }

@@ -45,7 +45,7 @@ pub struct Access {
     pub password: Option<Password>,
     /// Whether clients of other hosts are refused while they would need no password.
     pub protected: bool,
-    /// Whether the node is a witness, which has no data and so needs no password.
+    /// Whether the node is a witness, which has no store to read the cluster's parameters from.
     pub is_witness: bool,
     /// The encryption of all connections, also of those to the sentinel.
     pub encryption: Option<Arc<dyn Encryption>>,
@@ -74,7 +74,6 @@ pub enum FetchPolicy {
 pub struct AccessControl {
     password: Option<PasswordHash>,
     protected: bool,
-    is_witness: bool,
     pub mirror: UserMirror,
     /// Whether the node's store keeps the mirror up to date.
     pub is_mirrored: bool,
@@ -103,7 +102,6 @@ impl AccessControl {
         AccessControl {
             password: access.password.as_ref().map(|password| hash_password(password.expose())),
             protected: access.protected,
-            is_witness: access.is_witness,
             mirror: access.users.clone().unwrap_or_default(),
             is_mirrored: access.users.is_some(),
             has_fetched_users: Cell::new(false),
@@ -122,7 +120,7 @@ impl AccessControl {
     /// Returns whether a node password requires clients to log in: this node's own, or the
     /// passwords that all members have reported.
     pub fn needs_node_password(&self) -> bool {
-        self.has_password() || (!self.is_witness && self.mirror.requires_password())
+        self.has_password() || self.mirror.requires_password()
     }
 
     /// Returns whether clients have to log in.

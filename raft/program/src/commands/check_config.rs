@@ -18,16 +18,25 @@ const FORMER_SNAPSHOT_RATE: u64 = 12 << 20;
 
 /// Runs the subcommand.
 pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
+    let check_syntax = |file| {
+        config::systemd::require_no_dropped_line(file)
+            .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))
+    };
     if let Some(file) = options.file.as_deref().filter(|_| options.systemd) {
-        let checked = config::systemd::require_no_dropped_line(file);
-        return Ok(checked.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?);
+        return Ok(check_syntax(file)?);
     }
-    // Probe only regular files for the `redis.conf` format, because a pipe can be read only once.
+    // Probe only regular files for other formats, because a pipe can be read only once.
     if let Some(file) = options.file.as_deref().filter(|file| file.is_file())
-        && config::file::read(file).is_ok_and(|text| redis_conf::is_one(&text))
+        && let Ok(text) = config::file::read(file)
     {
-        let keys = redis_conf::translate(file);
-        return Ok(print::text(keys.map_err(|why| Failure::new(exit::CONFIGURATION, why))?)?);
+        if redis_conf::is_one(&text) {
+            let keys = redis_conf::translate(file);
+            return Ok(print::text(keys.map_err(|why| Failure::new(exit::CONFIGURATION, why))?)?);
+        }
+        if config::systemd::is_for_other_service(&text) {
+            check_syntax(file)?;
+            return Ok(print::line("# the syntax is valid; this file describes no node")?);
+        }
     }
     let file = config_file("check-config", options.file.as_deref(), false)?;
     let loaded = config::check(file.as_deref())

@@ -25,7 +25,7 @@ use jiff::{SignedDuration, Timestamp};
 use messages::{Level, NodeKind};
 use testbed::view::Info;
 
-use crate::diagnosis::summary::{archive_lines, newest_reports, warnings};
+use crate::diagnosis::summary::{archive_lines, level_problem, newest_reports, warnings};
 use crate::diagnosis::survey::{self, Survey};
 use crate::node::protection;
 use crate::options;
@@ -374,6 +374,9 @@ fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
 
 /// Returns a line about the cluster's level, or an empty string if no upgrade is pending.
 fn level(status: &ClusterStatus) -> String {
+    if let Some(problem) = level_problem(status) {
+        return format!("\n{problem}: run `raft upgrade`");
+    }
     let Some(level) = status.level.filter(|level| *level < Level::NEWEST.0) else {
         return String::new();
     };

@@ -6,6 +6,7 @@ use admin::protocol::archives::{self, ArchiveStatus};
 use backup::selection::until::time;
 use client::status::{ClusterStatus, TroubleStatus};
 use console::text;
+use messages::Level;
 use states::WallTime;
 
 /// The kinds of warnings that concern the whole cluster, and that all nodes report alike.
@@ -37,6 +38,17 @@ pub fn warnings(
         }
     }
     found
+}
+
+/// Explains that nodes of this version refuse clients at the cluster's level, if they do. A leader of
+/// an older version does not know that.
+pub fn level_problem(status: &ClusterStatus) -> Option<String> {
+    let (level, needed) = (status.level?, Level::OLDEST_SERVED);
+    (status.leader.is_some() && level < needed.0).then(|| {
+        format!(
+            "the cluster is at level {level}, and this version refuses clients below level {needed}"
+        )
+    })
 }
 
 /// Returns the newest report for each archive. A node that was down may have an outdated report, so

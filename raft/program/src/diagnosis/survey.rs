@@ -10,8 +10,11 @@ use admin::protocol::report::Kinds;
 use admin::protocol::version;
 use client::status::{ClusterStatus, MemberStatus, TroubleStatus};
 use client::{Client, Reply, login};
+use messages::Level;
 use serde::de::DeserializeOwned;
 use servers::net::dns;
+
+use super::summary;
 
 /// Maximum time to wait for a member, after which it counts as silent.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -103,8 +106,21 @@ pub fn ask_within<T: Send>(
             failure(member, OUT_OF_REACH, format!("this host does not reach {}", member.address))
         }));
     }
-    let health = leader.as_ref().and_then(|leader| leader.health.clone());
+    let health = leader.as_ref().and_then(health_of);
     Survey { answers, failures, leader, health, kinds }
+}
+
+/// Returns a leader's verdict, without relying on voters that refuse clients at the cluster's level.
+fn health_of(leader: &ClusterStatus) -> Option<Health> {
+    let mut health = leader.health.clone()?;
+    if summary::level_problem(leader).is_some() && health.survives > 0 {
+        let refuses = |it: &&MemberStatus| {
+            it.voter && it.replicates == Some(true) && it.level > Some(Level::OLDEST_SERVED.0)
+        };
+        let refusing = leader.members.iter().filter(refuses).count();
+        health.survives = (health.survives - refusing as i64).max(0);
+    }
+    Some(health)
 }
 
 fn failure(member: &MemberStatus, kind: &str, text: String) -> TroubleStatus {

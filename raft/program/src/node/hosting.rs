@@ -222,7 +222,7 @@ async fn serve_clients(
     tokio::task::spawn_local(defrag::keep_heap_dense(mailbox.clone(), Rc::clone(&server)));
     tokio::task::spawn_local(memory_watch::watch(allowance, Rc::clone(&server)));
     tokio::task::spawn_local(Rc::clone(&backend).record_frames());
-    tokio::task::spawn_local(Rc::clone(&backend).report_data_size());
+    tokio::task::spawn_local(Rc::clone(&backend).report_to_node());
     if backend.admin.settings.kind.holds_data() {
         tokio::task::spawn_local(redis_server::keep_memory_limit(
             Rc::clone(&server),

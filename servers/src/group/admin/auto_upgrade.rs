@@ -53,21 +53,18 @@ impl fmt::Display for UpgradeBlocker {
 pub struct MemberReadiness {
     /// The member.
     pub node: NodeId,
-    /// Whether the member is a standby.
-    pub is_standby: bool,
     /// Whether the member supports the newest level; `None` if the leader has not heard it lately.
     pub supports_level: Option<bool>,
     /// The consent in the member's latest health report.
     pub consent: UpgradeConsent,
 }
 
-/// Returns when the level rises, or whom it waits for. A silent standby does not count, since its
-/// site may be lost for good.
+/// Returns when the level rises, or whom it waits for. A silent standby counts too: it may only be
+/// restarting, and the rise cannot be undone.
 pub fn plan(now: LogTime, members: impl IntoIterator<Item = MemberReadiness>) -> PendingUpgrade {
     let (mut due, mut blockers) = (LogTime(0), Vec::new());
     for member in members {
         let blocker = match (member.supports_level, member.consent) {
-            (None, _) if member.is_standby => continue,
             (Some(false), _) => UpgradeBlocker::OlderVersion,
             (None, _) | (_, UpgradeConsent::Unknown) => UpgradeBlocker::Silent,
             (_, UpgradeConsent::HeldBySetting) => UpgradeBlocker::Setting,

@@ -28,7 +28,7 @@ pub(super) struct AdminTables {
     pub slow_disk: SlowDisk,
     pub trials: LinkTrials,
     pub upgrade: AutoUpgrade,
-    /// When a leader that is throttled by its snapshots may next try to transfer leadership.
+    /// When a leader that is throttled or refuses clients may next try to transfer leadership.
     pub next_resign_attempt: Time,
     /// Since when backpressure has kept this node from applying entries, if it does.
     pub throttled_since: Option<Time>,
@@ -40,6 +40,8 @@ pub(super) struct AdminTables {
     pub next_version_proposal: Time,
     /// When this node may next try to log the initial members.
     pub next_log_members_attempt: Time,
+    /// The node's settings make it refuse clients that other nodes may serve.
+    pub refuses_clients: bool,
     /// The node is about to stop, and gives up leadership if another node can lead.
     pub is_retiring: bool,
     /// The node refuses new batches.
@@ -60,6 +62,7 @@ impl AdminTables {
             previous_leader: None,
             next_version_proposal: now,
             next_log_members_attempt: now,
+            refuses_clients: false,
             is_retiring: false,
             is_stopping: false,
         }

@@ -46,6 +46,8 @@ pub struct Evidence {
     pub full: Vec<NodeId>,
     /// The members that store new entries, but whose data or files are not known to be intact.
     pub unsound: Vec<NodeId>,
+    /// The members that store new entries and vote, but whose settings make them refuse clients.
+    pub refusing_clients: Vec<NodeId>,
     /// The links on which messages are known not to arrive, each as sender and receiver.
     pub broken_links: Vec<(NodeId, NodeId)>,
     /// The members about whose links to other followers nothing is known, because their version is too
@@ -184,7 +186,13 @@ impl Situation {
     /// Judges the situation.
     pub fn verdict(&self) -> Verdict {
         let members = &*self.membership;
-        let (obstacle, survives) = (self.obstacle(), self.tolerated_failures());
+        let serving = self.without_relying_on(&self.evidence.refusing_clients);
+        let (obstacle, survives) = (self.obstacle(), serving.tolerated_failures());
+        // Stopping a node that refuses clients only takes a vote away, and is the way to repair it.
+        let is_dispensable = |node: &NodeId| match self.evidence.refusing_clients.contains(node) {
+            true => self.is_dispensable(*node),
+            false => serving.is_dispensable(*node),
+        };
         let hears_quorum = |leader| quorum::is_quorum(members, |it| self.are_connected(leader, it));
         let is_relied_on = |node: &NodeId| survives > 0 && self.is_reliable_voter(*node);
         Verdict {
@@ -193,7 +201,7 @@ impl Situation {
                 && !self.evidence.is_leader_new
                 && !self.evidence.obstacle.is_some_and(Obstacle::blocks_reads),
             survives,
-            dispensable: members.all().filter(|node| self.is_dispensable(*node)).collect(),
+            dispensable: members.all().filter(is_dispensable).collect(),
             copies: if obstacle.is_none() { self.copies() } else { 0 },
             broken_links: self.broken_links().collect(),
             unverified: self.evidence.unreported.iter().copied().filter(is_relied_on).collect(),
@@ -212,6 +220,14 @@ impl Situation {
     pub fn broken_links(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
         let links = self.evidence.broken_links.iter().copied();
         links.filter(|(from, to)| self.is_reliable_voter(*from) && self.is_reliable_voter(*to))
+    }
+
+    /// Returns the situation in which these members still store entries, but are not healthy.
+    fn without_relying_on(&self, nodes: &[NodeId]) -> Situation {
+        let mut situation = self.clone();
+        let unreliable = situation.healthy.extract_if(.., |node| nodes.contains(node));
+        situation.evidence.unsound.extend(unreliable);
+        situation
     }
 
     fn obstacle(&self) -> Option<Obstacle> {

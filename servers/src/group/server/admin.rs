@@ -48,9 +48,11 @@ impl<M: StateMachine> Server<M> {
         self.admin.must_step_down = is_held_up && self.has_only_cut_off_successors();
         self.update_campaign_eligibility();
         self.log_members();
+        self.transfer_if_refusing_clients();
         self.raise_level_if_due();
         self.step_admin_requests();
         let is_fit = !self.admin.is_retiring
+            && !self.admin.refuses_clients
             && !self.replica().is_witness()
             && self.applier.is_trusted()
             && self.integrity() == Integrity::Intact
@@ -123,6 +125,7 @@ impl<M: StateMachine> Server<M> {
             *voter != own
                 && Some(*voter) != self.admin.previous_leader
                 && self.is_healthy(*voter) == Some(true)
+                && !self.has_better_leader_than(*voter)
         });
         others.min_by_key(|voter| (*voter < own, *voter))
     }

@@ -1,6 +1,7 @@
 //! Takes a node through a [dispute](Dispute): it differs from another data voter, and no majority
 //! shows which of the two is wrong.
 
+use messages::outcomes::Fitness;
 use states::{Micros, Role};
 
 use super::Server;
@@ -23,6 +24,13 @@ impl<M: StateMachine> Server<M> {
     /// Returns whether this node's data is [disputed](crate::storage::DISPUTED_DATA).
     pub fn is_disputed(&self) -> bool {
         self.dispute().is_some()
+    }
+
+    /// Returns whether this node is a witness whose leader answers no requests during a dispute.
+    /// Unlike a data node, a witness cannot find that out by comparing digests.
+    pub(super) fn is_witness_of_dispute(&self) -> bool {
+        let report = || self.peers.current_report(self.other_leader()?);
+        self.replica().is_witness() && report().is_some_and(|it| it.fitness == Fitness::Disputed)
     }
 
     /// Begins, advances or ends a dispute after the digests were compared.

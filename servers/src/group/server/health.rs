@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use messages::health::{CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest};
+use messages::outcomes::Fitness;
 use messages::{Content, Level, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Role, Time, WriteId};
 
@@ -209,11 +210,22 @@ impl<M: StateMachine> Server<M> {
             sentinel_address: self.settings.sentinel.clone().unwrap_or_default(),
             application_version: self.settings.version,
             upgrade_consent: self.admin.upgrade.consent(),
-            fitness: self.outcomes.fitness,
+            fitness: self.reported_fitness(),
             ..report
         };
         for peer in Vec::from_iter(members.followers(id)) {
             self.send(peer, Content::HealthReport(report.clone()));
+        }
+    }
+
+    fn reported_fitness(&self) -> Fitness {
+        let leads = self.state().role() == Role::Leader;
+        match self.outcomes.fitness {
+            Fitness::Fit if leads && self.is_disputed() && self.health.own.withholds_data() => {
+                Fitness::Disputed
+            }
+            Fitness::Fit if self.admin.refuses_clients => Fitness::RefusesClients,
+            fitness => fitness,
         }
     }
 

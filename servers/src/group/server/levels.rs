@@ -70,7 +70,6 @@ impl<M: StateMachine> Server<M> {
         };
         MemberReadiness {
             node,
-            is_standby: self.replica().is_standby(node),
             supports_level: supported.map(|level| level >= Level::NEWEST),
             consent,
         }

@@ -46,7 +46,10 @@ impl<M: StateMachine> Server<M> {
         if self.replica().is_witness() && (placement != Placement::Leader || stale.is_some()) {
             return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::Witness)));
         }
-        if self.health.own.withholds_data() || self.refusal().is_some() {
+        if self.health.own.withholds_data()
+            || self.refusal().is_some()
+            || self.is_witness_of_dispute()
+        {
             return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::WrongData)));
         }
         if self.has_lost_required_leadership(placement) {

@@ -19,7 +19,9 @@ impl<M: StateMachine> Server<M> {
             let replica = self.replica();
             let voters = || replica.membership().others(replica.id);
             let observations = PeerObservations {
-                cannot_lead: voters().filter(|voter| self.reports_wrong_data(*voter)).collect(),
+                cannot_lead: voters()
+                    .filter(|it| self.reports_wrong_data(*it) || self.has_better_leader_than(*it))
+                    .collect(),
                 running_but_unreachable: voters().filter(|voter| self.is_cut_off(*voter)).collect(),
                 receiving_snapshot: self.snapshots.sending.advancing_voter(replica.membership()),
                 is_data_disputed: self.is_disputed(),

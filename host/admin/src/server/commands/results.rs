@@ -32,7 +32,7 @@ fn error(view: &View, why: AdminError) -> String {
             "ERR only this node votes, so no other can lead; see `raft member add`".into()
         }
         AdminError::NoSuccessor => {
-            "TRYAGAIN no such voter is responding and has free disk space".into()
+            "TRYAGAIN no such voter is responding, has free disk space and can serve clients".into()
         }
         AdminError::LeadsOn(node) => {
             format!("TRYAGAIN node {} did not take over in time", name(node))

@@ -11,6 +11,8 @@ use console::exit::{self, Failure};
 use console::{print, text};
 use serde_json::{Value, json};
 
+use crate::diagnosis::summary::level_problem;
+
 /// Interval between status requests while waiting until the leader has heard from all healthy
 /// voters again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -81,6 +83,9 @@ pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> any
     let Some(health) = health else { return refuse("no leader answers") };
     // A node that neither the leader nor this command can reach is always safe to stop.
     let is_silent = member.role.as_deref() == Some("silent");
+    if !is_silent && let Some(problem) = level_problem(&status) {
+        return refuse(&format!("{problem}, so run `raft upgrade` first"));
+    }
     if !is_silent
         && let Some(other) =
             voters_still_applying(&status, committed).find(|it| it.name != member.name)

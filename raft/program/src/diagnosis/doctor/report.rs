@@ -94,6 +94,11 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
     if let Some(health) = &evidence.health {
         findings.extend(health_findings(health, &findings, &warnings, evidence));
     }
+    if let Some(problem) = summary::level_problem(status)
+        && findings.iter().all(|it| it.kind != "level-too-low")
+    {
+        findings.push(Finding::new("level-too-low", problem + ".", "Run `raft upgrade`."));
+    }
     findings.extend(settings::differences(evidence));
     findings.sort_by_key(|it| it.period.is_over());
     let notes = harmless.iter().map(|it| format!("Note: {}", cause_with_age(it)));

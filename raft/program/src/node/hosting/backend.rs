@@ -50,10 +50,21 @@ impl NodeBackend {
         Present { status, limits, obstacle: server.obstacle() }
     }
 
-    /// Keeps the node's estimate of its next snapshot up to date.
-    pub async fn report_data_size(self: Rc<Self>) {
+    /// Returns whether the node refuses clients that it would serve if it had a password. A witness
+    /// serves none anyway.
+    fn refuses_clients(&self) -> bool {
+        self.admin.settings.kind.holds_data() && self.server.is_password_missing()
+    }
+
+    /// Keeps the node informed of the size of its next snapshot, and of whether it refuses clients.
+    pub async fn report_to_node(self: Rc<Self>) {
+        let mut refuses_clients = false;
         loop {
             self.admin.mailbox.note_data_size(self.server.used_memory());
+            if self.refuses_clients() != refuses_clients {
+                refuses_clients = !refuses_clients;
+                self.admin.mailbox.set_refuses_clients(refuses_clients);
+            }
             lazy_timer::sleep(Duration::from_secs(1)).await;
         }
     }
@@ -102,7 +113,7 @@ impl Backend for NodeBackend {
     }
 
     fn why_not_ready(&self) -> Option<String> {
-        let is_missing = self.server.is_password_missing();
+        let is_missing = self.refuses_clients();
         let missing = || is_missing.then(|| "the cluster requires client.password".to_owned());
         self.admin.why_not_ready().or_else(missing)
     }

@@ -92,6 +92,13 @@ impl View<'_> {
             ));
         }
         if names.is_empty() {
+            if let Some(witness) = self.all().find(|it| it.cluster != to && !it.kind.holds_data()) {
+                return Err(format!(
+                    "node {} is a witness, which cannot rejoin with its files. Start it with an \
+                     empty data directory",
+                    witness.name()
+                ));
+            }
             return Err(
                 "no node of a superseded cluster responds; specify one with --at".to_owned()
             );
