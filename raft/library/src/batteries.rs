@@ -33,7 +33,7 @@ pub use client::Batteries;
 pub use counter::Counter;
 pub use error::Error;
 pub use list::List;
-pub use lock::{Lock, Token};
+pub use lock::{Hold, Lock, Token};
 pub use machine::Objects;
 pub use map::Map;
 pub use queue::Queue;

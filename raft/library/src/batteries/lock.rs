@@ -8,6 +8,9 @@ use super::handle::{Handle, micros};
 use super::wire::{Read, Write};
 use super::{Batteries, Error, Kind};
 
+/// Number of times that [`Lock::hold`] acquires the lock, if the reply is late each time.
+const MAX_LATE_REPLIES: usize = 3;
+
 /// A replicated lock, which is held until it is released or its lease expires. Leases are measured
 /// in log time, the cluster's replicated clock. A holder that is paused can lose the lock without
 /// noticing, so the protected resource should check the fencing [`Token`].
@@ -20,6 +23,17 @@ pub struct Lock(Handle);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Token(pub u64);
+
+/// An acquisition of a [`Lock`] that knows how much of its lease is left. Dropping it does not
+/// release the lock.
+#[derive(Debug)]
+pub struct Hold {
+    lock: Lock,
+    token: Token,
+    lease: Duration,
+    /// When the last successful acquisition or renewal was sent. The lease began no earlier.
+    since: Instant,
+}
 
 impl Batteries {
     /// Returns the lock with this name, without acquiring it.
@@ -41,6 +55,8 @@ impl Lock {
 
     /// Waits until the lock is free, acquires it for the duration `lease`, and returns its fencing
     /// token. Callers that share a [`Batteries`] client or its clones are served in FIFO order.
+    ///
+    /// If the reply was delayed, the lease may be over already. [`hold`](Self::hold) checks that.
     pub async fn acquire(&self, lease: Duration) -> Result<Token, Error> {
         loop {
             if let Some(token) = self.acquire_within(lease, Duration::MAX).await? {
@@ -56,8 +72,51 @@ impl Lock {
         lease: Duration,
         timeout: Duration,
     ) -> Result<Option<Token>, Error> {
+        Ok(self.wait_and_acquire(lease, timeout).await?.map(|hold| hold.token))
+    }
+
+    /// Like [`acquire`](Self::acquire), but at least half of the lease is left when it returns, and
+    /// the result can [renew](Hold::renew_until_lost) it. If the reply takes longer, the lock is
+    /// released and acquired again. After three such replies, this returns [`Error::Unavailable`].
+    pub async fn hold(&self, lease: Duration) -> Result<Hold, Error> {
+        loop {
+            if let Some(hold) = self.hold_within(lease, Duration::MAX).await? {
+                return Ok(hold);
+            }
+        }
+    }
+
+    /// Like [`hold`](Self::hold), but returns `None` if the lock is still held after `timeout`.
+    /// Returns an error if there is no leader at that time.
+    pub async fn hold_within(
+        &self,
+        lease: Duration,
+        timeout: Duration,
+    ) -> Result<Option<Hold>, Error> {
+        let begun = Instant::now();
+        for _ in 0..MAX_LATE_REPLIES {
+            match self.wait_and_acquire(lease, timeout.saturating_sub(begun.elapsed())).await? {
+                Some(late) if late.since.elapsed() > lease / 2 => {
+                    self.release_in_background(late.token);
+                }
+                hold => return Ok(hold),
+            }
+        }
+        Err(Error::Unavailable("acquiring the lock takes more than half of its lease".to_owned()))
+    }
+
+    async fn wait_and_acquire(
+        &self,
+        lease: Duration,
+        timeout: Duration,
+    ) -> Result<Option<Hold>, Error> {
         let attempt = || async {
-            if self.holder().await?.is_some() { Ok(None) } else { self.try_acquire(lease).await }
+            if self.holder().await?.is_some() {
+                return Ok(None);
+            }
+            let since = Instant::now();
+            let token = self.try_acquire(lease).await?;
+            Ok(token.map(|token| Hold { lock: self.clone(), token, lease, since }))
         };
         self.0.wait_for(timeout, attempt).await
     }
@@ -66,33 +125,6 @@ impl Lock {
     /// holds the lock. Without a leader, it fails after `lease` at the latest.
     pub async fn renew(&self, token: Token, lease: Duration) -> Result<bool, Error> {
         self.0.write_within(Write::Renew(token.0, micros(lease)), lease).await
-    }
-
-    /// Keeps renewing a lease that has just begun, and returns when the lock has been lost or may
-    /// have been. If no renewal succeeds, it returns shortly before another node can acquire the
-    /// lock. Run it in a `select!` with the work that the lock protects.
-    pub async fn renew_until_lost(&self, token: Token, lease: Duration) {
-        let (batteries, mut renewed) = (self.0.batteries(), Instant::now());
-        loop {
-            let left = |share: u32| (lease / 10 * share).saturating_sub(renewed.elapsed());
-            let renewal = async {
-                batteries.sleep(left(3)).await;
-                loop {
-                    let asked = Instant::now();
-                    match self.renew(token, lease).await {
-                        Ok(is_held) => return is_held.then_some(asked),
-                        Err(_) => batteries.sleep(lease / 20).await,
-                    }
-                }
-            };
-            let asked = tokio::select! {
-                biased;
-                () = batteries.sleep(left(9)) => None,
-                asked = renewal => asked,
-            };
-            let Some(asked) = asked else { return };
-            renewed = asked;
-        }
     }
 
     /// Releases the lock. Returns `false` if the token no longer holds it.
@@ -110,5 +142,40 @@ impl Lock {
     /// Returns the fencing token of the current holder, or `None` if the lock is free.
     pub async fn holder(&self) -> Result<Option<Token>, Error> {
         self.0.read(Read::Holder).await
+    }
+}
+
+impl Hold {
+    /// Returns the fencing token, which also [releases](Lock::release) the lock.
+    pub fn token(&self) -> Token {
+        self.token
+    }
+
+    /// Keeps renewing the lease, and returns when the lock has been lost or may have been. If no
+    /// renewal succeeds, it returns shortly before another node can acquire the lock. Run it in a
+    /// `select!` with the work that the lock protects.
+    pub async fn renew_until_lost(&mut self) {
+        let Hold { ref lock, token, lease, ref mut since } = *self;
+        let batteries = lock.0.batteries();
+        loop {
+            let left = |share: u32| (lease / 10 * share).saturating_sub(since.elapsed());
+            let renewal = async {
+                batteries.sleep(left(3)).await;
+                loop {
+                    let asked = Instant::now();
+                    match lock.renew(token, lease).await {
+                        Ok(is_held) => return is_held.then_some(asked),
+                        Err(_) => batteries.sleep(lease / 20).await,
+                    }
+                }
+            };
+            let asked = tokio::select! {
+                biased;
+                () = batteries.sleep(left(9)) => None,
+                asked = renewal => asked,
+            };
+            let Some(asked) = asked else { return };
+            *since = asked;
+        }
     }
 }

@@ -17,6 +17,7 @@ use self::blocks::Blocks;
 use self::object::Object;
 use self::snapshot::Records;
 use super::wire::{self, Kind, MAX_NAME, MAX_VALUE, Read, Refusal, Request, Write};
+use super::{Error, Value, value};
 use crate::{At, Chunks, DigestSteps, Level, LogTime, StateMachine, Unreadable};
 
 /// Maximum number of expired leases to remove per log entry. Expired locks beyond that are treated
@@ -37,6 +38,15 @@ pub struct Objects {
 }
 
 impl Objects {
+    /// Decodes the values of all maps and the items of all lists and queues, and returns each with
+    /// the name of its object. Use it to check that a new program can read what is stored.
+    pub fn values<T: Value>(&self) -> impl Iterator<Item = (String, Result<T, Error>)> + use<T> {
+        self.by_name.iter_snapshot().flat_map(|(name, object)| {
+            let name = String::from_utf8_lossy(&name).into_owned();
+            snapshot::values(&object).map(move |bytes| (name.clone(), value::decode(bytes)))
+        })
+    }
+
     fn write(&mut self, at: At, command: &[u8]) -> Result<Vec<u8>, Refusal> {
         let (kind, name, write): Request<Write> =
             wire::decode(command).ok_or(Refusal::NotUnderstood)?;

@@ -90,6 +90,16 @@ fn records(name: Bytes, object: &Object) -> Box<dyn Iterator<Item = Record> + Se
     }
 }
 
+/// Returns the values of a map, or the items of a list or a queue, including the leased ones.
+pub fn values(object: &Object) -> impl Iterator<Item = Bytes> + use<> {
+    let is_set = matches!(object, Object::Table(Kind::Set, _));
+    records(Bytes::new(), object).filter_map(move |record| match record {
+        Record::Pair(_, value) if !is_set => Some(value),
+        Record::Item(item) | Record::Lent(_, item) => Some(item),
+        _ => None,
+    })
+}
+
 /// Restores one snapshot chunk. Returns `None` if the chunk is malformed or out of order.
 pub fn restore(objects: &mut Objects, chunk: &[u8]) -> Option<()> {
     for record in wire::decode::<Vec<Record>>(chunk)? {

@@ -1,5 +1,8 @@
 //! Tests of the object handles, on nodes that stop and restart.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
@@ -154,6 +157,33 @@ async fn a_lease_ends_while_nobody_writes() -> TestResult {
     assert!(lock.holder().await? == token || begun.elapsed() > lease / 2);
     sleep(lease).await;
     assert_eq!(lock.holder().await?, None);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_hold_does_not_begin_with_a_late_reply() -> TestResult {
+    let cluster = Cluster::of(1).await;
+    let (lock, lease) = (cluster.batteries(0).lock("lock"), Duration::from_secs(2));
+    let mut call = pin!(lock.hold(lease));
+    // Leave the call unpolled from its acquisition until that has expired.
+    let late = loop {
+        if let Poll::Ready(hold) = poll_fn(|it| Poll::Ready(call.as_mut().poll(it))).await {
+            lock.release(hold?.token()).await?;
+            call.set(lock.hold(lease));
+        } else if let Some(token) = lock.holder().await? {
+            break token;
+        }
+    };
+    while lock.holder().await?.is_some() {
+        sleep(POLL_INTERVAL).await;
+    }
+    let token = call.await?.token();
+    assert!(token > late);
+    assert_eq!(lock.holder().await?, Some(token));
+
+    // Waiting for another holder does not count as a delay, but a lease can be too short.
+    assert!(lock.release(lock.hold(lease).await?.token()).await?);
+    assert!(matches!(lock.hold(Duration::from_nanos(1)).await, Err(Error::Unavailable(_))));
     Ok(())
 }
 

@@ -216,6 +216,7 @@ async fn without_a_majority_timeouts_hold_and_a_lock_is_reported_lost() -> TestR
     let batteries = Batteries::new(cluster.node(0)).with_patience(Duration::MAX);
     let (lock, short) = (batteries.lock("lock"), Duration::from_millis(100));
     let token = lock.acquire(LONG).await?;
+    let mut hold = batteries.lock("held").hold(Duration::from_secs(2)).await?;
     cluster.stop(1).await;
     cluster.stop(2).await;
     let queue = batteries.queue::<u8>("queue");
@@ -223,7 +224,7 @@ async fn without_a_majority_timeouts_hold_and_a_lock_is_reported_lost() -> TestR
         lock.acquire_within(LONG, short),
         queue.pop_within(short),
         lock.renew(token, short),
-        lock.renew_until_lost(token, short),
+        hold.renew_until_lost(),
     );
     assert!(matches!((acquired, popped), (Err(Error::Unavailable(_)), Err(Error::Unavailable(_)))));
     assert!(matches!(renewed, Err(Error::Unavailable(_) | Error::Unresolved { .. })));
