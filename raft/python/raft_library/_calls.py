@@ -11,6 +11,7 @@ from collections.abc import Callable, Generator
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from . import _errors, _native
+from ._records import Tolerance
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -92,7 +93,7 @@ class Call(Generic[R]):
         kind, content = outcome
         if kind == "value":
             # The leader's dataclasses may have other fields, and the call has taken effect.
-            value: R = _native.decode(content, True)
+            value: R = _native.decode(content, Tolerance.ANY)
             return self._convert(value) if self._convert else value
         if kind == "raised":
             raise content

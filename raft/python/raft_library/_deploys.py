@@ -11,7 +11,8 @@ def check_deploy(cls: type[Replicated], data: str | os.PathLike[str]) -> int:
 
     This loads the state, applies the entries after it and compares their results with the recorded
     ones, runs the upgrade hooks, and checks that the result can be stored. A node that was killed has
-    the most entries to compare, and a backup or a cleanly stopped node has none.
+    the most entries to compare, and a backup or a cleanly stopped node has none. It also reads all
+    values in dictionaries and queues, so register their classes first.
 
     Returns:
         The version in force in the data.

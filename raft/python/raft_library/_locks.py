@@ -56,14 +56,7 @@ class Lock(Object):
         Raises:
             TimeoutError: The lock was still held after `timeout` seconds.
         """
-
-        def convert(token: int | None) -> int:
-            if token is None:
-                raise TimeoutError(f"the lock {self._name!r} is held")
-            return token
-
-        pending = self._start("LockAcquire", self._lease, timeout_of(timeout))
-        return Taking(pending, convert, functools.partial(self._node.release, self._name))
+        return self._taking(self._start("LockAcquire", self._lease, timeout_of(timeout)))
 
     @operation
     def renew(self, token: int) -> Call[bool]:
@@ -76,7 +69,10 @@ class Lock(Object):
         return self._call("LockRelease", checked("token", token, int))
 
     def hold(self, timeout: float | None = None) -> "Hold":
-        """Return a context manager that acquires the lock, and renews it until the block ends."""
+        """Return a context manager that acquires the lock, and renews it until the block ends.
+
+        It raises `Unavailable` if acquiring takes more than half of the lease, three times in a row.
+        """
         return Hold(self, timeout_of(timeout))
 
     def __enter__(self) -> int:
@@ -90,6 +86,14 @@ class Lock(Object):
 
     def __aexit__(self, kind: type[BaseException] | None, *_: object) -> Awaitable[None]:
         return self._exit(awaiting, sys._getframe(1), kind)
+
+    def _taking(self, acquisition: _native.Pending) -> Call[int]:
+        def convert(token: int | None) -> int:
+            if token is None:
+                raise TimeoutError(f"the lock {self._name!r} is held")
+            return token
+
+        return Taking(acquisition, convert, functools.partial(self._node.release, self._name))
 
     async def _enter(self, wait: Wait, frame: object) -> int:
         token = await finish(wait, self.acquire.submit())
@@ -159,9 +163,15 @@ class Hold:
     async def _enter(self, wait: Wait) -> Self:
         if self._renewals is not None:
             raise RuntimeError("this hold is in use; call hold() for each block")
+        refuse_nested_call()
         lock = self._lock
-        self.token = await finish(wait, lock.acquire.submit(self._timeout))
-        self._renewals = lock._call("LockRenewUntilLost", self.token, lock._lease)
+        acquisition, renewals = lock._node.hold(lock._name, lock._lease, self._timeout)
+        try:
+            self.token = await finish(wait, lock._taking(acquisition))
+        except BaseException:
+            renewals.abandon()
+            raise
+        self._renewals = Call(renewals)
         return self
 
     async def _exit(self, wait: Wait, raised: type[BaseException] | None) -> None:

@@ -3,8 +3,10 @@
 Decoding runs no code of the class, so a stricter validator cannot change or refuse a stored value.
 """
 
+import contextlib
 import copy
 import dataclasses
+import enum
 import sys
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -12,11 +14,23 @@ from typing import Any, NamedTuple
 from . import _native
 
 ADVICE_ON_LOSS = "Move or empty it in an on_upgrade method, and delete it one release later"
+_ADVICE_ON_VALUES = "Only a value in which that field holds its default can be read without it"
 
 _COLLECTIONS = (list, tuple, dict, set, frozenset)
 _MAY_BE_EMPTY = (int, float, str, bytes, *_COLLECTIONS)
 # The stored names of what a model has besides its fields. Nodes do not compare the first one.
 _UNSET, _EXTRA, _PRIVATE = "", "__extra__", "__private__"
+
+
+class Tolerance(enum.IntEnum):
+    """Which of the stored fields that a class lacks may be dropped."""
+
+    # Those that hold their defaults, which a program with the field fills in again.
+    DEFAULTS = 0
+    # Also empty ones. This is for a state, in which an upgrade hook empties a field to remove it.
+    EMPTY = 1
+    # All. A missing field may also get any value from its factory.
+    ANY = 2
 
 
 class Default(NamedTuple):
@@ -49,7 +63,8 @@ def fields_of(cls: Any) -> dict[str, Default]:
             raise TypeError(f"{cls.__name__} is a model of pydantic 1; use pydantic 2")
         return {name: _pydantic_default(field) for name, field in cls.model_fields.items()}
     if is_named_tuple(cls):
-        defaults = cls._field_defaults
+        # Instances share a default list with their class, and may change it.
+        defaults = copy.deepcopy(cls._field_defaults)
         return {name: Default(defaults.get(name, dataclasses.MISSING)) for name in cls._fields}
     if "__dataclass_fields__" not in vars(cls):
         raise TypeError(
@@ -90,13 +105,9 @@ def layout_of(cls: Any, fields: dict[str, Default]) -> _native.Layout:
         has_identity = is_dataclass and (
             not cls.__dataclass_params__.frozen or cls.__eq__ is object.__eq__
         )
-    constants = [
-        (name, None if it.constant is dataclasses.MISSING or is_empty(it.constant) else it.constant)
-        for name, it in fields.items()
-    ]
     return _native.Layout(
         cls,
-        constants,
+        list(fields.items()),
         is_dataclass=is_dataclass,
         has_identity=has_identity,
         # A model also keeps its cached properties there.
@@ -121,29 +132,33 @@ def build(
     blank: Any,
     stored: dict[str, Any],
     defaults: list[str],
-    is_lenient: bool,
+    tolerance: int,
 ) -> Any:
     """Return an instance with the stored values. `defaults` names those that were their defaults.
 
     `blank` is an instance without fields, to which the values may refer, or else `None`.
     """
-    model = is_model(cls)
+    model, is_lenient = is_model(cls), tolerance == Tolerance.ANY
     if model:
         unset = stored.pop(_UNSET, ())
         extra, private = stored.pop(_EXTRA, {}), stored.pop(_PRIVATE, {})
+        for name in fields.keys() & extra.keys() - stored.keys():  # the class has declared it since
+            stored[name] = extra.pop(name)
         given = {*stored.keys() & fields.keys(), *extra}.difference(unset)
     values, invented = {}, False
     for name, default in fields.items():
         if name in stored:
             values[name] = stored.pop(name)
         else:
-            value = _missing_value(cls, name, default, is_lenient)
-            values[name] = copy.deepcopy(value) if model else value  # as pydantic does
-            invented = invented or not is_empty(value)
+            values[name] = copy.deepcopy(_missing_value(cls, name, default, is_lenient))
+            invented = invented or not is_empty(values[name])
+    is_state = tolerance == Tolerance.EMPTY
     for name, value in stored.items():
+        holds_nothing = name in defaults or (is_state and is_empty(value))
         # A field that is dropped while another is invented may have been renamed.
-        if name and not is_lenient and (invented or not (name in defaults or is_empty(value))):
-            raise TypeError(f"this program's {cls.__name__} has no field {name}. {ADVICE_ON_LOSS}")
+        if name and not is_lenient and (invented or not holds_nothing):
+            advice = ADVICE_ON_LOSS if is_state else _ADVICE_ON_VALUES
+            raise TypeError(f"this program's {cls.__name__} has no field {name}. {advice}")
     if issubclass(cls, tuple):
         return tuple.__new__(cls, values.values())
     instance = object.__new__(cls) if blank is None else blank
@@ -159,12 +174,20 @@ def build(
 
 
 def _private_attributes(cls: Any, stored: dict[str, Any]) -> dict[str, Any] | None:
-    """Add the constant defaults of those that a later version has gained."""
+    """Add those that a later version has gained, in the order that a new instance has."""
+    if cls.__private_attributes__.keys() <= stored.keys():
+        return stored or None
+    filled = {}
     for name, attribute in cls.__private_attributes__.items():
-        has_constant = attribute.default is not sys.modules["pydantic_core"].PydanticUndefined
-        if name not in stored and has_constant:
-            stored[name] = copy.deepcopy(attribute.default)
-    return stored if stored or cls.__private_attributes__ else None
+        if attribute.default is not sys.modules["pydantic_core"].PydanticUndefined:
+            filled[name] = stored[name] if name in stored else copy.deepcopy(attribute.default)
+        elif attribute.default_factory and name in stored:
+            filled[name] = stored[name]
+        elif attribute.default_factory:
+            with contextlib.suppress(TypeError):  # it has no value that all nodes would agree on
+                default = Default(factory=attribute.default_factory)
+                filled[name] = _missing_value(cls, name, default, is_lenient=False)
+    return filled | stored
 
 
 def _missing_value(cls: type, name: str, default: Default, is_lenient: bool) -> Any:

@@ -3,6 +3,7 @@
 import contextlib
 import dataclasses
 import difflib
+import errno
 import inspect
 import itertools
 import sys
@@ -30,6 +31,8 @@ R = TypeVar("R")
 Moment = tuple[float, int]
 
 _MUTABLE = (MutableSequence, MutableMapping, MutableSet, SimpleNamespace, itertools.count)
+# Errors by which the system says that it has failed or is exhausted, whatever the arguments were.
+_HOST_ERRORS = (errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ENOSPC, errno.EDQUOT, errno.EIO)
 # Number of ways to call a method that are remembered, since checking one takes longer than a call.
 _REMEMBERED_SHAPES = 64
 # Number of characters of an exception's message that go to a caller whose replica did not raise it.
@@ -199,12 +202,11 @@ class Replicated:
             cls._raft_version = version
         if oldest_version is not None:
             cls._raft_oldest_version = oldest_version
-        bases = [base for base in reversed(cls.__mro__) if base is not Replicated]
-        members = {key: value for base in bases for key, value in vars(base).items()}
+        members = _members_of(cls)
         cls._raft_methods = {k: v for k, v in members.items() if isinstance(v, Declared)}
         cls._raft_hooks = [each for each in members.values() if isinstance(each, Hook)]
         # Unlike a class that is written in Python, a built-in type has a native `__new__`.
-        for base in bases[1:]:
+        for base in cls.__mro__[:-1]:
             if inspect.isbuiltin(vars(base).get("__new__")):
                 raise TypeError(
                     f"{cls.__name__} derives from {base.__name__}, whose content snapshots would "
@@ -216,6 +218,22 @@ class Replicated:
     def __delattr__(self, name: str) -> None:
         # Restoring a snapshot keeps the attributes that only __init__ has, for upgrades.
         raise AttributeError(f"cannot delete {name} from the replicated state; set it to None")
+
+
+def _members_of(cls: type) -> dict[str, Any]:
+    bases = (base for base in reversed(cls.__mro__) if base is not Replicated)
+    return {key: value for base in bases for key, value in vars(base).items()}
+
+
+def _data_of(cls: type) -> dict[str, Any]:
+    """Return the plain values in a class's body, which an instance has until it assigns its own."""
+    return {
+        key: value
+        for key, value in _members_of(cls).items()
+        if not (
+            key.startswith(("__", "_raft_")) or callable(value) or hasattr(type(value), "__get__")
+        )
+    }
 
 
 def _check_member(cls: type[Replicated], key: str, value: object) -> None:
@@ -246,18 +264,25 @@ def _is_mutable(value: Any) -> bool:
     return isinstance(value, _MUTABLE) or (is_model(cls) and not cls.model_config.get("frozen"))
 
 
-def _is_fatal(error: Exception) -> bool:
-    """Return whether an exception depends on the host, so that other replicas may not raise it."""
+def _is_fatal(error: Exception, is_compared: bool) -> bool:
+    """Return whether an exception depends on the host, so that other replicas may not raise it.
+
+    Some can also come from a wrong argument, and would then stop all nodes. They are ordinary if
+    results are compared, since a replica that differs from the leader is then repaired.
+    """
     if isinstance(error, OSError):
-        return isinstance(error.errno, int)  # `PermissionError("not yours", user)` is ordinary
+        # `PermissionError("not yours", user)` is always ordinary.
+        return error.errno in _HOST_ERRORS if is_compared else isinstance(error.errno, int)
+    if isinstance(error, RecursionError):
+        return not is_compared
     if isinstance(error, ExceptionGroup):
-        return any(_is_fatal(each) for each in error.exceptions)
+        return any(_is_fatal(each, is_compared) for each in error.exceptions)
     # A restarted node applies its log while the program's modules may still be loading.
     if isinstance(error, NameError):
         return not isinstance(error, UnboundLocalError)
     if isinstance(error, AttributeError):
         return inspect.ismodule(error.obj)
-    return isinstance(error, MemoryError | RecursionError | ImportError | SystemError)
+    return isinstance(error, MemoryError | ImportError | SystemError)
 
 
 class Unreadable(Exception):
@@ -278,7 +303,8 @@ class Runner:
         self.is_interrupted = False
         # Set by the extension. From then on, all nodes read marked defaults and the newer types.
         self.has_level_14 = False
-        self._initial = vars(cls())
+        self._in_class = _data_of(cls)
+        self._initial = self._in_class | vars(cls())
 
     def create(self) -> Replicated:
         return self.cls()
@@ -320,7 +346,7 @@ class Runner:
                 raise TypeError(f"{name}() has run, but its result needs `raft upgrade`")
             return result
         except Exception as error:
-            if _is_fatal(error):
+            if _is_fatal(error, is_compared=self.has_level_14):
                 raise
             return _detach(error)
 
@@ -365,6 +391,9 @@ class Runner:
     def encode(self, state: Replicated) -> bytes:
         return _snapshots.encode(vars(state), self.has_level_14)
 
+    def approximate(self, state: Replicated) -> bytes:
+        return _snapshots.approximate(vars(state))
+
     def snapshot(self, state: Replicated) -> bytes:
         """Encode a state, and check that it can be read back."""
         encoded = self.encode(state)
@@ -377,7 +406,7 @@ class Runner:
     def restore(
         self, state: Replicated, snapshot: bytes, declaration: bytes | None, accepts_losses: bool
     ) -> None:
-        _snapshots.restore(vars(state), snapshot, declaration, accepts_losses)
+        _snapshots.restore(vars(state), self._in_class, snapshot, declaration, accepts_losses)
 
 
 def _detach(error: Exception) -> Exception:

@@ -6,6 +6,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from . import _native
 from ._calls import Call, checked, context, refuse_nested_call
+from ._undo import Undo
 from ._values import encode_readable
 from ._waiting import Wait, awaiting, blocking, complete, finish
 
@@ -22,6 +23,7 @@ class Transaction:
     def __init__(self, native: _native.Transaction) -> None:
         self._native: _native.Transaction | None = native
         self._dicts: dict[str, _View] = {}
+        self._undo = Undo()
 
     def dict(self, name: str) -> MutableMapping[str, Any]:
         """Return the dictionary with this name, as this transaction sees it.
@@ -38,6 +40,7 @@ class Transaction:
         return self._native
 
     def _run(self, function: Callable[..., R], args: Any, kwargs: Any) -> R:
+        self._undo.save((args, kwargs))
         context.is_in_transaction = True
         try:
             result = function(self, *args, **kwargs)
@@ -49,6 +52,7 @@ class Transaction:
             return result
         finally:
             context.is_in_transaction, self._native = False, None
+            self._undo.forget_unchanged()
 
 
 class _View(MutableMapping[str, Any]):
@@ -80,6 +84,7 @@ class _View(MutableMapping[str, Any]):
     def __setitem__(self, key: str, value: Any) -> None:
         encoded = _encode(checked("key", key, str), value)
         self._transaction._open().write(self._name, key, encoded)
+        self._transaction._undo.save(value)
         self._remember(key, value, None if type(value) in _IMMUTABLE else encoded)
 
     def __delitem__(self, key: str) -> None:
@@ -131,14 +136,18 @@ async def transact(
     try:
         while True:
             await finish(wait, Call(native.begin()))
+            run, is_committed = Transaction(native), False
             try:
-                result = Transaction(native)._run(function, args, kwargs)
+                result = run._run(function, args, kwargs)
             except Exception:
                 if await finish(wait, Call(native.commit(False))):
                     raise
             else:
-                if await finish(wait, Call(native.commit(True))):
+                if is_committed := await finish(wait, Call(native.commit(True))):
                     return result
+            finally:
+                if not is_committed:
+                    run._undo.restore()
     finally:
         native.close()
 
@@ -148,7 +157,8 @@ class Transact:
 
     The function gets a `Transaction`, and the other arguments. Its writes take effect together, at
     most once, and only if nothing that it has read has changed. Otherwise it runs again, up to 100
-    times, and then `Conflict` is raised. If it raises an exception, nothing is written.
+    times, and then `Conflict` is raised. If it raises an exception, nothing is written. What a
+    discarded run has changed in its arguments, or in values after storing them, is rolled back.
     """
 
     def __init__(self, node: _native.Node) -> None:

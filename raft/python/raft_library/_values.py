@@ -1,7 +1,9 @@
-"""The types that can be replicated. The extension's codec uses the three tables, and the last two
+"""The types that can be replicated. The extension's codec uses the three tables, and the last three
 functions.
 """
 
+import collections
+import contextlib
 import dataclasses
 import enum
 import functools
@@ -103,7 +105,7 @@ def _read_member(text: str) -> enum.Enum:
     if cls is None or not issubclass(cls, enum.Enum):
         raise TypeError(f"this program has not registered the enum {name}")
     if missing := [each for each in names if each not in cls.__members__]:
-        raise TypeError(f"this program's {name} has no member {missing[0]}; keep it as an alias")
+        raise TypeError(f"this program's {name} has no member {missing[0]}; keep it")
     member: enum.Enum = (
         functools.reduce(operator.or_, (cls[each] for each in names)) if names else cls(0)
     )
@@ -122,6 +124,13 @@ def encode_readable(
     return encoded
 
 
+def attributes_of(cls: type) -> tuple[str, ...]:
+    """Return the attributes that hold an instance's data, or none unless the class is registered."""
+    if cls in _fields and _records.is_model(cls):
+        return "__dict__", "__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__"
+    return tuple(_fields.get(cls, ()))
+
+
 def explain_refusal(value: object) -> str:
     """Say why a value's type is not supported."""
     cls = type(value)
@@ -138,6 +147,27 @@ def explain_refusal(value: object) -> str:
     return f"{cls.__name__} is not supported: use a built-in type, or a class with @register"
 
 
-def fill(cls: type, blank: Any, stored: dict[str, Any], marks: list[str], is_lenient: bool) -> Any:
+@functools.cache
+def approximate_encoder(cls: type) -> object:
+    """Return how an unsupported type is written for comparisons, or a function that converts it.
+
+    Where possible, a value compares equal to the one that a corrected program would have instead.
+    """
+    if issubclass(cls, enum.Enum):
+        return _scalars.ENUM_EXTENSION, _write_member
+    with contextlib.suppress(TypeError):
+        return _records.layout_of(cls, _records.fields_of(cls))
+    if issubclass(cls, collections.deque):
+        return list
+    for base in dict, list, tuple, set, frozenset, int, float, str, bytes:
+        if issubclass(cls, base):
+            return base
+    # Objects of the standard library, such as loggers and locks, hold what differs between nodes.
+    if cls.__dictoffset__ and cls.__module__.partition(".")[0] not in sys.stdlib_module_names:
+        return vars
+    return lambda _: cls.__name__
+
+
+def fill(cls: type, blank: Any, stored: dict[str, Any], marks: list[str], tolerance: int) -> Any:
     """Return an instance of a registered class with the stored fields."""
-    return _records.build(cls, _fields[cls], blank, stored, marks, is_lenient)
+    return _records.build(cls, _fields[cls], blank, stored, marks, tolerance)

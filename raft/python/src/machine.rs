@@ -43,14 +43,16 @@ pub struct Shared {
     pub call_times: CallTimes,
     pub watchdog: Watchdog,
     /// The batteries of the state machine that currently applies the log.
-    objects: Mutex<Weak<Mutex<Objects>>>,
+    pub objects: Mutex<Weak<Mutex<Objects>>>,
+    /// For `check_deploy`, which reads those batteries after the state machine is gone.
+    pub retained_objects: Option<Mutex<Arc<Mutex<Objects>>>>,
 }
 
 impl Shared {
-    pub fn new(py: Python<'_>, runner: Py<PyAny>) -> PyResult<Arc<Shared>> {
+    pub fn new(py: Python<'_>, runner: Py<PyAny>) -> PyResult<Shared> {
         let version = runner.bind(py).getattr("cls")?.getattr("_raft_version")?.extract()?;
         let (has_level_14, in_flight, call_times, watchdog, objects) = Default::default();
-        Ok(Arc::new(Shared {
+        Ok(Shared {
             runner,
             version,
             has_level_14,
@@ -58,7 +60,8 @@ impl Shared {
             call_times,
             watchdog,
             objects,
-        }))
+            retained_objects: None,
+        })
     }
 
     /// Answers a query of the batteries on the caller's thread, once a machine has applied an entry.
@@ -173,6 +176,9 @@ impl Machine {
     /// Makes transactions read from this state machine, instead of the one that it has replaced.
     fn publish_objects(&self) {
         *lock(&self.shared.objects) = Arc::downgrade(&self.objects);
+        if let Some(retained) = &self.shared.retained_objects {
+            *lock(retained) = Arc::clone(&self.objects);
+        }
     }
 
     /// Invalidates the cached hashes and encoding, because the instance may change.
@@ -419,8 +425,9 @@ impl StateMachine for Machine {
 
     fn field_hashes(&mut self) -> FieldHashSteps {
         let (known, defaults) = (Arc::clone(self.hashes.get_mut()), Arc::clone(&self.defaults));
-        // A state that cannot be encoded has no hashes.
-        let state = known.get().is_none().then(|| self.encode_state().unwrap_or_default());
+        // A state that cannot be stored must be compared too: the next program will replay its log.
+        let approximate = |_| self.bytes_from("approximate").unwrap_or_default().into();
+        let state = known.get().is_none().then(|| self.encode_state().unwrap_or_else(approximate));
         let objects = lock(&self.objects).deep_digest();
         Box::new(iter::once_with(move || {
             let mut hashes =

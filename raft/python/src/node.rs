@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use pyo3::exceptions::{PyAssertionError, PyValueError};
 use pyo3::prelude::*;
-use raft::batteries::{Batteries, Token};
+use raft::batteries::{Batteries, Hold, Token};
 use raft::{Builder, Handle, Level, Role, Untyped};
 use tokio::runtime::Runtime;
-use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::{Notify, oneshot};
 
 use crate::calls::{self, Call, Kind, MAX_CALL, Request, Sender};
 use crate::machine::{Machine, Shared};
 use crate::objects::{Operation, duration, outcome};
 use crate::pending::{Failure, Outcome, Owner, Pending, Promise, Stopped};
-use crate::values::{NEW_TYPES, has_new_types};
+use crate::values::{self, NEW_TYPES, has_new_types};
 use crate::{lock, logs};
 
 /// Upper limit for timeouts, which keeps deadlines within the range of `Instant`.
@@ -75,11 +75,20 @@ fn builder(py: Python<'_>, shared: &Arc<Shared>) -> PyResult<Builder<Untyped>> {
 /// Runs the runner's class on stored data, and returns the version that is in force there.
 #[pyfunction]
 pub fn check_deploy(py: Python<'_>, runner: Py<PyAny>, data: PathBuf) -> PyResult<u32> {
-    let builder = builder(py, &Shared::new(py, runner)?)?;
-    match py.detach(|| raft::testing::check_deploy(builder, data)) {
-        Ok(checked) => Ok(checked.stored_version),
-        Err(error) => Err(PyAssertionError::new_err(error.to_string())),
+    let shared = Shared { retained_objects: Some(Mutex::default()), ..Shared::new(py, runner)? };
+    let shared = Arc::new(shared);
+    let builder = builder(py, &shared)?;
+    let checked = py.detach(|| raft::testing::check_deploy(builder, data));
+    let checked = checked.map_err(|error| PyAssertionError::new_err(error.to_string()))?;
+    let stored = shared.retained_objects.iter().flat_map(|it| lock(&lock(it)).values::<Bytes>());
+    for (name, value) in stored {
+        let value = value.map_err(|error| PyValueError::new_err(error.to_string()))?;
+        values::decode(py, &value, 0).map_err(|error| {
+            let why = error.value(py);
+            PyAssertionError::new_err(format!("cannot read a value of {name:?}: {why}"))
+        })?;
     }
+    Ok(checked.stored_version)
 }
 
 /// The handles that exist once the library's node has started.
@@ -158,7 +167,7 @@ impl Node {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).thread_name("calls").enable_time().build()?;
         let state = Arc::new(State {
-            shared: Shared::new(py, runner)?,
+            shared: Shared::new(py, runner)?.into(),
             timeout: duration(options.timeout).min(MAX_TIMEOUT),
             started: OnceLock::new(),
             stop: Notify::new(),
@@ -208,6 +217,28 @@ impl Node {
         let queue = self.batteries()?.queue::<Bytes>(name);
         let started = queue.put_back(&Bytes::copy_from_slice(item));
         started.map_err(|error| PyValueError::new_err(error.to_string()))
+    }
+
+    /// Acquires a lock, and renews it from then on, however late Python reads the token. The first
+    /// call completes with that token, and the second when the lock may be lost.
+    fn hold(&self, name: &str, lease: f64, timeout: Option<f64>) -> PyResult<(Pending, Pending)> {
+        let (lock, (sender, receiver)) = (self.batteries()?.lock(name), oneshot::channel::<Hold>());
+        let renewals = self.operate_with(true, async move {
+            if let Ok(mut hold) = receiver.await {
+                hold.renew_until_lost().await;
+            }
+            Outcome::of(&())
+        })?;
+        let acquisition = self.operate_with(true, async move {
+            let timeout = timeout.map_or(Duration::MAX, duration);
+            let hold = lock.hold_within(duration(lease), timeout).await;
+            outcome(hold.map(|hold| {
+                let token = hold.as_ref()?.token();
+                drop(sender.send(hold?)); // if the caller has given up, it releases the token
+                Some(token)
+            }))
+        })?;
+        Ok((acquisition, renewals))
     }
 
     /// Starts to release a lock.

@@ -38,7 +38,6 @@ pub enum Operation {
     /// Acquires the lock. Contains the lease and the timeout.
     LockAcquire(f64, Option<f64>),
     LockRenew(Token, f64),
-    LockRenewUntilLost(Token, f64),
     LockRelease([Token; 1]),
 }
 
@@ -110,10 +109,6 @@ impl Operation {
             }
             LockRenew(token, lease) => {
                 outcome(batteries.lock(name).renew(token, duration(lease)).await)
-            }
-            LockRenewUntilLost(token, lease) => {
-                batteries.lock(name).renew_until_lost(token, duration(lease)).await;
-                Outcome::of(&())
             }
             LockRelease([token]) => outcome(batteries.lock(name).release(token).await),
         }

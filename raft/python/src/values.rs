@@ -23,7 +23,8 @@ use self::write::Options;
 const TUPLE: i8 = 1;
 /// Extension type with the name of a dataclass. It is the first element of an array, and the last
 /// is the map of fields. From level 14 on, an array of names may come between them: the fields that
-/// hold a default which is not empty, so that a program without them loses nothing.
+/// hold their defaults, so that a program without them loses nothing. A state leaves out the names
+/// of empty ones.
 const DATACLASS: i8 = 2;
 /// Extension type with the number of an earlier list, dict or dataclass, in four bytes.
 const REFERENCE: i8 = 3;
@@ -56,36 +57,40 @@ pub fn encode<'py>(
     marks_defaults: bool,
     refuses_sets: bool,
 ) -> PyResult<Bound<'py, PyBytes>> {
-    let options = Options { marks_defaults, refuses_sets, pace: Pace::default() };
+    let options = Options { marks_defaults, refuses_sets, ..Options::default() };
     Ok(PyBytes::new(value.py(), &write::value(value, name, options)?))
 }
 
 /// Encodes the attributes of a replica. An object that they reference twice is decoded as one.
+/// With `approximates`, unsupported types are accepted, and the bytes serve only for hashes.
 #[pyfunction]
-#[pyo3(signature = (attributes, marks_defaults = false))]
+#[pyo3(signature = (attributes, marks_defaults = false, approximates = false))]
 pub fn encode_state<'py>(
     attributes: &Bound<'py, PyDict>,
     marks_defaults: bool,
+    approximates: bool,
 ) -> PyResult<Bound<'py, PyBytes>> {
-    Ok(PyBytes::new(attributes.py(), &write::state(attributes, marks_defaults, Pace::default())?))
+    let options = Options { marks_defaults, approximates, ..Options::default() };
+    Ok(PyBytes::new(attributes.py(), &write::state(attributes, options)?))
 }
 
 /// Fails unless an encoded state is decoded to one with the same bytes. Other threads run meanwhile.
 #[pyfunction]
 pub fn verify_state(py: Python<'_>, bytes: &[u8], marks_defaults: bool) -> PyResult<()> {
-    let copy = read::value(py, bytes, false, Pace::SHARED)?;
-    if write::state(copy.cast()?, marks_defaults, Pace::SHARED)? != bytes {
+    let copy = read::value(py, bytes, 0, Pace::SHARED)?;
+    let options = Options { marks_defaults, pace: Pace::SHARED, ..Options::default() };
+    if write::state(copy.cast()?, options)? != bytes {
         let why = "cannot replicate the state: it changes when it is read back";
         return Err(PyTypeError::new_err(why));
     }
     Ok(())
 }
 
-/// Decodes a value or a state. With `is_lenient`, a dataclass may lose fields, or get invented ones.
+/// Decodes a value or a state. `tolerance` is a `Tolerance` of `_records.py`, and zero is the strictest.
 #[pyfunction]
-#[pyo3(signature = (bytes, is_lenient = false))]
-pub fn decode<'py>(py: Python<'py>, bytes: &[u8], is_lenient: bool) -> PyResult<Bound<'py, PyAny>> {
-    read::value(py, bytes, is_lenient, Pace::default())
+#[pyo3(signature = (bytes, tolerance = 0))]
+pub fn decode<'py>(py: Python<'py>, bytes: &[u8], tolerance: u8) -> PyResult<Bound<'py, PyAny>> {
+    read::value(py, bytes, tolerance, Pace::default())
 }
 
 /// Returns whether an encoded value has a type that nodes below level 14 cannot read.

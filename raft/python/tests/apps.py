@@ -5,10 +5,13 @@ import contextlib
 import datetime
 import enum
 import itertools
+import json
+import os
 import re
 import time
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
+from zoneinfo import ZoneInfo
 
 import pydantic
 
@@ -127,8 +130,14 @@ class Store(raft.Replicated, name="store"):
         self.items.append(time.strftime("%F"))
 
     @raft.command
-    def read_file(self, path: str) -> None:
-        open(path).close()
+    def fail_with(self, number: int) -> None:
+        raise OSError(number, os.strerror(number))
+
+    @raft.command
+    def parse(self, kind: str, value: Any) -> Any:
+        if kind == "timestamp":
+            return datetime.datetime.fromtimestamp(value, datetime.UTC)
+        return ZoneInfo(value).key if kind == "zone" else json.loads(value)
 
     @raft.command
     def enqueue(self, name: str) -> None:
@@ -153,8 +162,8 @@ class Store(raft.Replicated, name="store"):
         return raft.now()
 
     @raft.command
-    def keep_unique(self, text: str) -> None:
-        self.items = list(set(text))
+    def keep_unique(self, text: str, as_keys: bool = False) -> None:
+        self.items = [dict.fromkeys(set(text))] if as_keys else list(set(text))
 
     @raft.command
     def deny(self, user: str) -> None:
@@ -217,7 +226,7 @@ class CorrectedStore(Store, name="store"):
         self.items.append(how)
 
     @raft.command
-    def read_file(self, path: str) -> None:
+    def fail_with(self, number: int) -> None:
         pass
 
     @raft.command

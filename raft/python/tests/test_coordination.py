@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import queue
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, assert_type
@@ -69,6 +70,41 @@ def test_a_hold_outlasts_its_lease_and_reports_its_loss(site: Site) -> None:
             nodes[1].stop()
             nodes[2].stop()
             assert second.wait_until_lost(TIMEOUT / 2)
+
+
+def test_a_hold_is_renewed_although_its_block_begins_late(node: raft.Node[Store]) -> None:
+    lock = node.lock("lock", lease=LEASE)
+
+    async def block() -> None:
+        async with lock.hold() as hold:
+            assert not hold.is_lost and await lock.renew.aio(hold.token)
+
+    async def stall() -> None:
+        task = asyncio.create_task(block())
+        await asyncio.sleep(0)
+        time.sleep(LEASE * 1.2)  # noqa: ASYNC251 - the task cannot read its token meanwhile
+        await task
+
+    asyncio.run(stall())
+
+
+def test_a_hold_does_not_begin_if_most_of_its_lease_is_over(node: raft.Node[Store]) -> None:
+    with pytest.raises(raft.Unavailable, match="more than half of its lease"):
+        with node.lock("lock", lease=1e-6).hold():
+            pass
+
+
+def test_a_cancelled_hold_frees_its_lock(node: raft.Node[Store]) -> None:
+    lock = node.lock("lock", lease=10 * TIMEOUT)
+
+    async def cancel() -> None:
+        for number in range(30):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(0.0003 * number) as limit, lock.hold():
+                    limit.reschedule(None)
+
+    asyncio.run(cancel())
+    lock.acquire(TIMEOUT)
 
 
 def test_a_timeout_holds_without_a_majority(site: Site) -> None:

@@ -1,15 +1,18 @@
 """New versions of a class. `behavioral_tests/deploys` crosses many more with ways to deploy them."""
 
+import collections
 import dataclasses
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pydantic
 import pytest
 from apps import Store, StoreV2, UndeclaredV2
 from harness import TIMEOUT, Site, leader_first, status, until
 
 import raft_library as raft
-from raft_library import _native
+from raft_library import _native, _snapshots
 from raft_library.testing import check_deploy
 
 
@@ -158,27 +161,189 @@ def test_a_rename_needs_a_hook_and_two_releases(
     assert site.start(Moved).call.get() == 10
 
 
-def stored_then_read(old: list[Any], values: list[Any], new: list[Any]) -> dict[str, Any]:
-    """Encode a dataclass with these fields, and decode it as one with others."""
-    cls: Any = raft.register(dataclasses.make_dataclass("Changing", old))
-    encoded = _native.encode(cls(*values), "value", True)
-    raft.register(dataclasses.make_dataclass("Changing", new))
-    return dict(vars(_native.decode(encoded)))
+def counter(name: str, is_in_class: bool, first: int = 0, **constants: int) -> Any:
+    """Return a class whose attribute gets its first value in the class's body, or in `__init__`."""
+
+    def add(self: Any, amount: int) -> Any:
+        setattr(self, name, getattr(self, name) + amount)
+        return getattr(self, name)
+
+    body = {name: first} if is_in_class else {"__init__": lambda self: setattr(self, name, first)}
+    return type("Counter", (raft.Replicated,), {"add": raft.command(add), **body, **constants})
 
 
-def test_a_field_is_dropped_only_if_it_holds_nothing() -> None:
-    five, true = ("b", int, 5), ("c", bool, True)
-    assert stored_then_read(["a", five], [1, 5], ["a"]) == {"a": 1}
-    assert stored_then_read(["a", five], [1, 0], ["a"]) == {"a": 1}
-    for values, new in ([1, 6], ["a"]), ([1, 0], ["a", true]):
+@pytest.mark.parametrize("is_in_class", [False, True])
+@pytest.mark.parametrize("amount", [3, -5])
+def test_a_rename_is_refused_wherever_the_first_value_is(
+    site: Site, is_in_class: bool, amount: int
+) -> None:
+    with site.start(counter("number", is_in_class, 5, limit=1)) as node:
+        node.call.add(amount)
+    data = site.options(0)["data"]
+    for place in False, True:
+        with pytest.raises(AssertionError, match="attribute number"):
+            check_deploy(counter("last_number", place, 5), data)
+        check_deploy(counter("number", place, 5, other_limit=1), data)
+    assert site.start(counter("number", not is_in_class)).call.add(0) == 5 + amount
+
+
+@dataclasses.dataclass
+class Unregistered:
+    amount: int
+
+
+class Plain:
+    def __init__(self, amount: int) -> None:
+        self.amount = amount
+
+
+def bank(keep: Callable[[int], object], fee: int) -> Any:
+    def pay(self: Any) -> None:
+        self.kept, self.fees = keep(1), fee
+
+    return type("Bank", (raft.Replicated,), {"pay": raft.command(pay)})
+
+
+@pytest.mark.parametrize(
+    ("keep", "is_compared"),
+    [
+        (lambda amount: {"ada": {amount}}, True),
+        (lambda amount: collections.defaultdict(int, ada=amount), True),
+        (lambda amount: collections.deque([amount]), True),
+        (Unregistered, True),
+        (Plain, True),
+        (lambda _: object(), False),
+        (lambda _: "\ud800", False),
+    ],
+)
+def test_a_state_that_cannot_be_stored_is_still_compared(
+    site: Site, keep: Callable[[int], object], is_compared: bool
+) -> None:
+    node = site.start(bank(keep, 1))
+    node.call.pay()
+    node.stop()
+    changed = [bank(keep, 5), bank(lambda _: None, 5), bank(lambda _: keep(5), 1)]
+    for cls in changed[: 2 + is_compared]:
+        with pytest.raises(AssertionError, match="another state"):
+            check_deploy(cls, site.options(0)["data"])
+    with pytest.raises(AssertionError, match="cannot be written as a snapshot"):
+        check_deploy(bank(keep, 1), site.options(0)["data"])
+
+
+def test_a_deploy_may_make_a_state_storable(site: Site) -> None:
+    row = dataclasses.make_dataclass("RegisteredLate", ["amount"])
+    node = site.start(bank(lambda amount: collections.defaultdict(int, ada=row(amount)), 1))
+    node.call.pay()
+    node.stop()
+    raft.register(row)
+    node = site.start(bank(lambda amount: {"ada": row(amount)}, 1))
+    node.ready(TIMEOUT)
+    node.snapshot()
+
+
+KINDS = ["dataclass", "named tuple", "model", "pydantic dataclass"]
+
+
+def changing(kind: str, **defaults: Any) -> Any:
+    """Register a class with the field `a`, and further ones with these defaults or factories."""
+    if kind == "named tuple":
+        values = [it() if callable(it) else it for it in defaults.values()]
+        make: Any = collections.namedtuple
+        return raft.register(make("Changing", ["a", *defaults], defaults=values, module=__name__))
+    field: Any = dataclasses.field if kind == "dataclass" else pydantic.Field
+    fields: Any = {"a": (Any, field())}
+    for name, it in defaults.items():
+        if kind == "dataclass" and isinstance(it, list):
+            it = it.copy
+        fields[name] = Any, field(default_factory=it) if callable(it) else field(default=it)
+    if kind == "model":
+        cls = pydantic.create_model("Changing", **fields)
+    else:
+        body = {name: it for name, (_, it) in fields.items() if name != "a"}
+        cls = type("Changing", (), {"__annotations__": dict.fromkeys(fields, Any), **body})
+        decorate: Any = dataclasses if kind == "dataclass" else pydantic.dataclasses
+        cls = decorate.dataclass(cls)
+    cls.__module__ = __name__
+    return raft.register(cls)
+
+
+def stored(value: object) -> bytes:
+    return _native.encode(value, "value", True)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_value_loses_a_field_only_if_that_holds_its_default(kind: str) -> None:
+    values: list[Any] = [None, False, True, 0, 5, "", "x", (), [], ["x"], {}]
+    defaults: list[Any] = [*values[:9], dict, list[str]]
+    for default in defaults:
+        first = default() if callable(default) else default
+        for value in values:
+            encoded = stored(changing(kind, b=default)(a=1, b=value))
+            changing(kind)
+            if repr(value) != repr(first):
+                with pytest.raises(TypeError, match="has no field b"):
+                    _native.decode(encoded)
+                continue
+            rewritten = stored(_native.decode(encoded))
+            changing(kind, b=default)
+            assert repr(_native.decode(rewritten).b) == repr(value)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_state_also_loses_a_field_that_was_emptied(kind: str) -> None:
+    def restore(value: int, **new: Any) -> Any:
+        snapshot = _snapshots.encode({"row": changing(kind, b=5)(a=1, b=value)}, True)
+        changing(kind, **new)
+        attributes: dict[str, Any] = {}
+        _snapshots.restore(attributes, {}, snapshot, None, False)
+        return attributes["row"].a
+
+    assert restore(5) == restore(0) == 1
+    for value, new in (6, {}), (0, {"c": True}):
         with pytest.raises(TypeError, match="has no field b"):
-            stored_then_read(["a", five], values, new)
+            restore(value, **new)
 
 
-def test_a_field_is_filled_only_with_a_constant_or_an_empty_collection() -> None:
-    empty: Any = ("b", list, dataclasses.field(default_factory=list))
-    assert stored_then_read(["a"], [1], ["a", empty, ("c", int, 5)]) == {"a": 1, "b": [], "c": 5}
-    with pytest.raises(TypeError, match="lacks b"):
-        stored_then_read(
-            ["a"], [1], ["a", ("b", object, dataclasses.field(default_factory=object))]
-        )
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_field_is_filled_only_with_a_constant_or_an_empty_collection(kind: str) -> None:
+    encoded = stored(changing(kind)(a=1))
+    new = changing(kind, b=[], c=5, d=dict)
+    first = _native.decode(encoded)
+    first.b.append("admin")
+    first.d["admin"] = True
+    new(a=2).b.append("in the default of a named tuple")
+    second = _native.decode(encoded)
+    assert (second.a, second.b, second.c, second.d) == (1, [], 5, {})
+    if kind != "named tuple":
+        changing(kind, b=object)
+        with pytest.raises(TypeError, match="lacks b"):
+            _native.decode(encoded)
+
+
+def test_a_model_may_declare_a_stored_extra_and_gain_private_attributes() -> None:
+    def release(**body: Any) -> Any:
+        body |= {"model_config": {"extra": "allow"}, "__module__": __name__}
+        return raft.register(type("Changing", (pydantic.BaseModel,), body))
+
+    encoded = stored(release(_last=1)(plan="gold", other=1))
+    cache: Any = pydantic.PrivateAttr(default_factory=dict)
+    new = release(__annotations__={"plan": str}, plan="free", _cache=cache, _last=1)
+    assert stored(_native.decode(encoded)) == stored(new(plan="gold", other=1))
+
+
+@pytest.mark.parametrize("place", ["dictionary", "queue", "lease"])
+def test_check_deploy_reads_dictionaries_and_queues(site: Site, place: str) -> None:
+    value = changing("dataclass", mail="")(a=1, mail="ada@example.org")
+    with site.start(Store) as node:
+        node.counter("counter").add()
+        if place == "dictionary":
+            node.dict("users").set("ada", value)
+        else:
+            node.queue("users").put(value)
+        if place == "lease":
+            node.queue("users").take(lease=10 * TIMEOUT)
+    changing("dataclass", mail="", name="")
+    check_deploy(Store, site.options(0)["data"])
+    changing("dataclass", email="")
+    with pytest.raises(AssertionError, match='"users": .* has no field mail'):
+        check_deploy(Store, site.options(0)["data"])

@@ -1,6 +1,7 @@
 """Exceptions, divergence and the GIL."""
 
 import ctypes
+import errno
 import re
 import threading
 import time
@@ -43,6 +44,9 @@ def test_an_ordinary_exception_never_stops_a_node(node: raft.Node[Store]) -> Non
         node.call.lookup("nothing")
     with pytest.raises(PermissionError, match="ada"):
         node.call.deny("ada")
+    for form, value in ("timestamp", 18 * 10**17), ("zone", "x" * 300), ("json", "[" * 10**6):
+        with pytest.raises((OSError, RecursionError)):
+            node.call.parse(form, value)
     assert node.call.get() == 6
 
 
@@ -55,23 +59,15 @@ def test_a_method_that_catches_its_interruption_has_no_result(node: raft.Node[St
 
 
 @pytest.mark.parametrize(
-    "name",
-    [
-        "MemoryError",
-        "RecursionError",
-        "ImportError",
-        "NameError",
-        "SystemExit",
-        "FileNotFoundError",
-    ],
+    "name", ["MemoryError", "ImportError", "NameError", "SystemExit", "OSError"]
 )
 def test_a_fatal_error_names_its_entry_and_corrected_code_recovers(
     site: Site, node: raft.Node[Store], name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     node.call.add(10)
-    is_of_system = name == "FileNotFoundError"
+    is_of_system = name == "OSError"
     with pytest.raises(raft.OutcomeUnknown, match=name):
-        node.call.read_file("/nowhere") if is_of_system else node.call.add_and_raise(name)
+        node.call.fail_with(errno.EMFILE) if is_of_system else node.call.add_and_raise(name)
     for later in node.wait, node.call.get, node.counter("c").get:
         with pytest.raises(raft.Stopped, match=rf"stopped: the .* entry \d+ has raised {name}"):
             later()
@@ -146,15 +142,16 @@ def test_replicas_that_read_a_clock_are_repaired(
     assert len({tuple(node.call.get_items()) for node in nodes}) == 1
 
 
+@pytest.mark.parametrize("as_keys", [False, True])
 def test_replicas_that_depend_on_the_order_of_a_set_are_detected(
-    site: Site, monkeypatch: pytest.MonkeyPatch
+    site: Site, monkeypatch: pytest.MonkeyPatch, as_keys: bool
 ) -> None:
     site.size = 3
     for number in 1, 2:
         monkeypatch.setenv("PYTHONHASHSEED", str(number))
         site.spawn("node.wait()", number, settings={"storage.verify": "1s"})
     node = site.start(Store, settings={"storage.verify": "1s"})
-    node.call.keep_unique("abcdefghijklmnop")
+    node.call.keep_unique("abcdefghijklmnop", as_keys)
     until(lambda: "another state" in site.tool("status").stdout)
 
 

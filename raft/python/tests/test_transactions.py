@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, assert_type
 
 import pytest
-from apps import Guest, Store
+from apps import Guest, Job, Pair, Store
 from harness import Site
 
 import raft_library as raft
@@ -69,6 +69,63 @@ def test_a_function_runs_again_if_what_it_has_read_has_changed(
 
     with ThreadPoolExecutor(1) as pool:
         assert node.transact(look)
+
+
+@pytest.mark.parametrize("is_argument", [False, True])
+def test_a_discarded_run_leaves_no_trace_in_arguments_or_stored_objects(
+    node: raft.Node[Store], is_argument: bool
+) -> None:
+    def new_order() -> dict[str, Any]:
+        return {"jobs": Pair(Job("a"), {0}), "guest": Guest(name="Ada"), "total": 100}
+
+    def change(order: dict[str, Any]) -> dict[str, Any]:
+        (job, numbers), guest = order["jobs"], order["guest"]
+        job.name += "!"
+        job.tags.append("gift")
+        numbers.add(len(numbers))
+        guest.notes += "!"
+        guest.gifts = getattr(guest, "gifts", 0) + 1
+        guest._visits += 1
+        order[f"note {len(order)}"] = order.pop("total")
+        return order
+
+    def place(transaction: raft.Transaction, given: Any = None, fails: bool = False) -> None:
+        orders, is_first = transaction.dict("orders"), "other" not in transaction.dict("orders")
+        runs.append(is_first)
+        if given:
+            orders["key"] = change(given)
+        else:
+            change(orders.setdefault("key", order))
+        if fails:
+            raise LookupError
+        if is_first:
+            pool.submit(node.dict("orders").set, "other", 1).result()
+
+    order, runs = new_order(), list[bool]()
+    with ThreadPoolExecutor(1) as pool:
+        with pytest.raises(LookupError):
+            node.transact(place, given=order if is_argument else None, fails=True)
+        assert order == new_order()
+        node.transact(place, order if is_argument else None)
+    assert node.dict("orders")["key"] == order == change(new_order())
+    assert runs == [True, True, False]
+
+
+def test_a_discarded_run_restores_only_what_it_has_changed(node: raft.Node[Store]) -> None:
+    def copy(transaction: raft.Transaction, prices: list[int]) -> None:
+        if "prices" not in transaction.dict("items"):
+            pool.submit(node.dict("items").set, "prices", []).result()
+            asyncio.get_running_loop().call_soon(prices.append, 2)
+        transaction.dict("items")["prices"] = prices
+
+    async def run() -> None:
+        await node.transact.aio(copy, prices)
+        await asyncio.sleep(0)
+
+    prices = [1]
+    with ThreadPoolExecutor(1) as pool:
+        asyncio.run(run())
+    assert prices == [1, 2]
 
 
 def test_a_transaction_that_is_always_overtaken_gives_up(node: raft.Node[Store]) -> None:

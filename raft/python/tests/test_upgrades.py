@@ -1,6 +1,7 @@
 """A cluster at the level of 0.5.0, whose older nodes must never get what they cannot read."""
 
 import datetime
+import errno
 from collections.abc import Callable
 from pathlib import Path
 
@@ -47,3 +48,11 @@ def test_newer_types_and_transactions_wait_for_the_level(site: Site) -> None:
     assert [call() for call in calls] == [[DAY, before, [DAY]], None, None, 3]
     assert node.call.keep_cluster_time() >= before
     node.snapshot()
+
+
+def test_an_error_of_the_system_stops_a_node_while_results_are_not_compared(site: Site) -> None:
+    node = site.start(Store, restore=BACKUP)
+    with pytest.raises(raft.OutcomeUnknown, match="OSError"):
+        node.call.fail_with(errno.EINVAL)
+    with pytest.raises(raft.Stopped):
+        node.wait()

@@ -223,6 +223,19 @@ def test_a_state_keeps_shared_objects_and_cycles() -> None:
     assert state["tags"] is state["job"].tags
 
 
+def test_a_cycle_that_init_makes_is_stored(site: Site) -> None:
+    class Folders(Store):
+        def __init__(self) -> None:
+            super().__init__()
+            children: list[Any] = []
+            self.root = Job("/", children)
+            children.append(Pair(self.root))
+
+    node = site.start(Folders)
+    node.call.add()
+    node.snapshot()
+
+
 @pytest.mark.parametrize("frozen", [False, True])
 @pytest.mark.parametrize("eq", [False, True])
 @pytest.mark.parametrize("unsafe_hash", [False, True])

@@ -43,8 +43,8 @@ pub fn of_state(bytes: &[u8]) -> FieldHashes {
     walked.map(|()| hashes).unwrap_or_default()
 }
 
-/// Adds the hashes of a command's result. The order of lists is ignored, because they may have been
-/// built from sets.
+/// Adds the hashes of a command's result. The order of lists and dicts is ignored, because they may
+/// have been built from sets.
 pub fn add_result(bytes: &[u8], place: FieldPath, hashes: &mut FieldHashes) {
     Walker::new(bytes, hashes, false).value(place, MAX_STATE_DEPTH);
 }
@@ -58,7 +58,8 @@ pub fn add_exception(class: &str, place: FieldPath, hashes: &mut FieldHashes) {
 struct Walker<'a, 'h> {
     rest: &'a [u8],
     hashes: &'h mut FieldHashes,
-    orders_lists: bool,
+    /// Whether the order of lists and dicts counts.
+    keeps_order: bool,
     /// For each container seen so far, its bytes if references to it are hashed as copies.
     containers: Vec<Option<&'a [u8]>>,
     /// Number of dataclasses and references so far.
@@ -66,8 +67,8 @@ struct Walker<'a, 'h> {
 }
 
 impl<'a, 'h> Walker<'a, 'h> {
-    fn new(rest: &'a [u8], hashes: &'h mut FieldHashes, orders_lists: bool) -> Walker<'a, 'h> {
-        Walker { rest, hashes, orders_lists, containers: Vec::new(), objects: 0 }
+    fn new(rest: &'a [u8], hashes: &'h mut FieldHashes, keeps_order: bool) -> Walker<'a, 'h> {
+        Walker { rest, hashes, keeps_order, containers: Vec::new(), objects: 0 }
     }
 
     /// Adds a value by its hash, or by the token of its type if it is empty.
@@ -112,7 +113,7 @@ impl<'a, 'h> Walker<'a, 'h> {
         self.objects += 1;
         match *self.containers.get(u32::from_be_bytes(number.try_into().ok()?) as usize)? {
             Some(bytes) => {
-                Walker::new(bytes, self.hashes, self.orders_lists).value(place, depth + 1)
+                Walker::new(bytes, self.hashes, self.keeps_order).value(place, depth + 1)
             }
             None => {
                 self.hashes.add(place, Token::Reference as u64);
@@ -159,7 +160,7 @@ impl<'a, 'h> Walker<'a, 'h> {
 
     fn items(&mut self, place: FieldPath, depth: usize, length: u32, kind: Token) -> Option<()> {
         let is_ordered = match kind {
-            Token::List => self.orders_lists,
+            Token::List => self.keeps_order,
             _ => matches!(kind, Token::Tuple),
         };
         self.leaf(place, 0, kind);
@@ -171,7 +172,8 @@ impl<'a, 'h> Walker<'a, 'h> {
     fn dict(&mut self, place: FieldPath, depth: usize) -> Option<()> {
         self.leaf(place, 0, Token::Dict);
         let mut key = FieldHashes::default();
-        (0..decode::read_map_len(&mut self.rest).ok()?).try_for_each(|_| {
+        (0..decode::read_map_len(&mut self.rest).ok()?).try_for_each(|position| {
+            let place = if self.keeps_order { place.at(position.into()) } else { place };
             key.fields.clear();
             std::mem::swap(self.hashes, &mut key);
             let walked = self.value(FieldPath::ROOT, depth);

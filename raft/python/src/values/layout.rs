@@ -1,7 +1,7 @@
-//! How the instances of a registered class are stored, prepared so that encoding runs no Python code.
+//! How the instances of a registered class are stored, prepared so that encoding is fast.
 
 use pyo3::prelude::*;
-use pyo3::types::{PyString, PyType};
+use pyo3::types::{PyDict, PyFrozenSet, PyList, PySet, PyString, PyTuple, PyType};
 
 /// The stored form of a dataclass, a named tuple or a pydantic model. `_records.py` describes it.
 #[pyclass(frozen)]
@@ -22,8 +22,40 @@ pub struct Layout {
 pub struct Field {
     pub name: String,
     pub attribute: Py<PyString>,
-    /// The field's default, if it is a non-empty constant.
-    pub constant: Option<Py<PyAny>>,
+    default: FieldDefault,
+}
+
+/// A `Default` of `_records.py`. Without a constant, it has a marker that equals no value.
+#[derive(FromPyObject)]
+struct FieldDefault {
+    constant: Py<PyAny>,
+    factory: Option<Py<PyAny>>,
+}
+
+impl Field {
+    /// Returns whether the field would get this value if it were not stored.
+    pub fn is_default(&self, value: &Bound<'_, PyAny>) -> PyResult<bool> {
+        let equals = |default: &Bound<'_, PyAny>| {
+            Ok(value.get_type().is(default.get_type()) && value.eq(default)?)
+        };
+        match &self.default.factory {
+            None => equals(self.default.constant.bind(value.py())),
+            // Other factories fill no field, and may have effects, such as using up an id.
+            Some(factory) if is_collection(value) && value.is_empty()? => {
+                // A factory of pydantic may need an argument.
+                factory.bind(value.py()).call0().map_or(Ok(false), |default| equals(&default))
+            }
+            Some(_) => Ok(false),
+        }
+    }
+}
+
+pub fn is_collection(value: &Bound<'_, PyAny>) -> bool {
+    value.is_exact_instance_of::<PyList>()
+        || value.is_exact_instance_of::<PyDict>()
+        || value.is_exact_instance_of::<PyTuple>()
+        || value.is_exact_instance_of::<PySet>()
+        || value.is_exact_instance_of::<PyFrozenSet>()
 }
 
 #[pymethods]
@@ -32,15 +64,15 @@ impl Layout {
     #[pyo3(signature = (cls, fields, *, is_dataclass, has_identity, has_dict, further_fields))]
     fn new(
         cls: Bound<'_, PyType>,
-        fields: Vec<(String, Option<Py<PyAny>>)>,
+        fields: Vec<(String, FieldDefault)>,
         is_dataclass: bool,
         has_identity: bool,
         has_dict: bool,
         further_fields: Option<Py<PyAny>>,
     ) -> PyResult<Layout> {
-        let fields = Vec::from_iter(fields.into_iter().map(|(name, constant)| {
+        let fields = Vec::from_iter(fields.into_iter().map(|(name, default)| {
             let attribute = PyString::intern(cls.py(), &name).unbind();
-            Field { name, attribute, constant }
+            Field { name, attribute, default }
         }));
         let (name, cls) = (cls.name()?.to_string(), cls.unbind());
         Ok(Layout { cls, name, fields, is_dataclass, has_identity, has_dict, further_fields })

@@ -16,11 +16,11 @@ use super::{
 pub(super) fn value<'py>(
     py: Python<'py>,
     bytes: &[u8],
-    is_lenient: bool,
+    tolerance: u8,
     pace: Pace,
 ) -> PyResult<Bound<'py, PyAny>> {
     let mut reader =
-        Reader { py, rest: bytes, containers: Vec::new(), is_lenient, pace, last_layout: None };
+        Reader { py, rest: bytes, containers: Vec::new(), tolerance, pace, last_layout: None };
     // Allow two more levels: the map of attributes and the innermost scalar are not counted when a
     // state is written.
     let value = reader.value(MAX_STATE_DEPTH + 2)?;
@@ -32,7 +32,7 @@ struct Reader<'py, 'a> {
     rest: &'a [u8],
     /// The lists, dicts and records so far, for references.
     containers: Vec<Bound<'py, PyAny>>,
-    is_lenient: bool,
+    tolerance: u8,
     pace: Pace,
     /// The layout of the last record, which the next one probably has too.
     last_layout: Option<Bound<'py, Layout>>,
@@ -130,7 +130,7 @@ impl<'py, 'a> Reader<'py, 'a> {
             }
             return Ok(blank);
         }
-        let arguments = (cls, blank, stored.into_py_dict(py)?, marks, self.is_lenient);
+        let arguments = (cls, blank, stored.into_py_dict(py)?, marks, self.tolerance);
         registry.module.bind(py).call_method1("fill", arguments)
     }
 

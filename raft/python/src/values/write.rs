@@ -12,7 +12,7 @@ use pyo3::types::{
 use rmp::encode::{self, ByteBuf};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::layout::Layout;
+use super::layout::{Layout, is_collection};
 use super::registry::registry;
 use super::{
     BIG_INTEGER, DATACLASS, FROZENSET, MAX_DEPTH, MAX_STATE_DEPTH, Pace, RECORD, REFERENCE, SET,
@@ -34,6 +34,8 @@ pub(super) struct Options {
     /// Whether to refuse sets, because the value can reach a command, which could iterate over
     /// them.
     pub refuses_sets: bool,
+    /// Whether to write sets, and the nearest supported form of each unsupported type.
+    pub approximates: bool,
     pub pace: Pace,
 }
 
@@ -43,16 +45,12 @@ pub(super) fn value(value: &Bound<'_, PyAny>, name: &str, options: Options) -> P
     Ok(writer.out.into_vec())
 }
 
-pub(super) fn state(
-    attributes: &Bound<'_, PyDict>,
-    marks_defaults: bool,
-    pace: Pace,
-) -> PyResult<Vec<u8>> {
+pub(super) fn state(attributes: &Bound<'_, PyDict>, options: Options) -> PyResult<Vec<u8>> {
     // The decoder reads the attributes as a dict, which is its first container.
     let mut writer = Writer {
         containers: 1,
         numbers: Some(FxHashMap::default()),
-        options: Options { marks_defaults, refuses_sets: true, pace },
+        options: Options { refuses_sets: !options.approximates, ..options },
         ..Writer::default()
     };
     let written = writer.map(attributes, MAX_STATE_DEPTH, |name| format!(".{name}"));
@@ -112,6 +110,8 @@ struct Writer {
     is_in_key: bool,
     options: Options,
     sharing: Sharing,
+    /// The approximations so far. They are kept so that no other object gets their addresses.
+    approximations: Vec<Py<PyAny>>,
 }
 
 /// Counts how often containers are written again because the value refers to them more than once.
@@ -193,10 +193,22 @@ impl Writer {
 
     fn registered(&mut self, value: &Bound<'_, PyAny>, depth: usize) -> Written {
         let (py, registry) = (value.py(), registry(value.py())?);
-        let Some(encoder) = registry.encoders.bind(py).get_item(value.get_type())? else {
-            let why = registry.module.bind(py).call_method1("explain_refusal", (value,))?;
-            return Err(Refusal::new(why.to_string()));
+        let module = registry.module.bind(py);
+        let encoder = match registry.encoders.bind(py).get_item(value.get_type())? {
+            Some(encoder) => encoder,
+            None if self.options.approximates => {
+                module.call_method1("approximate_encoder", (value.get_type(),))?
+            }
+            None => {
+                let why = module.call_method1("explain_refusal", (value,))?;
+                return Err(Refusal::new(why.to_string()));
+            }
         };
+        if encoder.is_callable() {
+            let approximation = encoder.call1((value,))?;
+            self.approximations.push(approximation.clone().unbind());
+            return self.nested(value, depth, |writer, depth| writer.value(&approximation, depth));
+        }
         if let Ok(layout) = encoder.cast::<Layout>() {
             let layout = layout.get();
             return self.container(value, depth, layout.has_identity, |writer, depth| {
@@ -248,9 +260,10 @@ impl Writer {
                 true => Refusal::new(format!("its field {} is not set", field.name)),
                 false => error.into(),
             })?;
-            if let Some(constant) = field.constant.as_ref().filter(|_| self.options.marks_defaults)
-                && value.get_type().is(constant.bind(py).get_type())
-                && value.eq(constant)?
+            // A state may lose any empty field, so it saves the space of their names.
+            if self.options.marks_defaults
+                && !(self.numbers.is_some() && is_empty(&value)?)
+                && field.is_default(&value)?
             {
                 defaults.push(&field.name);
             }
@@ -375,6 +388,18 @@ fn require_only_fields(record: &Bound<'_, PyAny>, Layout { name, fields, .. }: &
         }
     }
     Ok(())
+}
+
+/// Returns whether a value is `None`, zero or false, or has no elements.
+fn is_empty(value: &Bound<'_, PyAny>) -> PyResult<bool> {
+    let is_built_in = value.is_none()
+        || value.is_exact_instance_of::<PyString>()
+        || value.is_exact_instance_of::<PyInt>()
+        || value.is_exact_instance_of::<PyBool>()
+        || value.is_exact_instance_of::<PyFloat>()
+        || value.is_exact_instance_of::<PyBytes>()
+        || is_collection(value);
+    Ok(is_built_in && !value.is_truthy()?)
 }
 
 fn one_deeper(depth: usize) -> Result<usize, Refusal> {
