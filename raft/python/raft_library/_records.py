@@ -142,8 +142,9 @@ def build(
     if model:
         unset = stored.pop(_UNSET, ())
         extra, private = stored.pop(_EXTRA, {}), stored.pop(_PRIVATE, {})
-        for name in fields.keys() & extra.keys() - stored.keys():  # the class has declared it since
-            stored[name] = extra.pop(name)
+        for name in fields:
+            if name in extra and name not in stored:  # the class has declared it since
+                stored[name] = extra.pop(name)
         given = {*stored.keys() & fields.keys(), *extra}.difference(unset)
     values, invented = {}, False
     for name, default in fields.items():
@@ -175,7 +176,7 @@ def build(
 
 def _private_attributes(cls: Any, stored: dict[str, Any]) -> dict[str, Any] | None:
     """Add those that a later version has gained, in the order that a new instance has."""
-    if cls.__private_attributes__.keys() <= stored.keys():
+    if all(name in stored for name in cls.__private_attributes__):
         return stored or None
     filled = {}
     for name, attribute in cls.__private_attributes__.items():

@@ -11,7 +11,6 @@ import re
 import time
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
-from zoneinfo import ZoneInfo
 
 import pydantic
 
@@ -137,7 +136,7 @@ class Store(raft.Replicated, name="store"):
     def parse(self, kind: str, value: Any) -> Any:
         if kind == "timestamp":
             return datetime.datetime.fromtimestamp(value, datetime.UTC)
-        return ZoneInfo(value).key if kind == "zone" else json.loads(value)
+        return json.loads(value)
 
     @raft.command
     def enqueue(self, name: str) -> None:

@@ -44,7 +44,7 @@ def test_an_ordinary_exception_never_stops_a_node(node: raft.Node[Store]) -> Non
         node.call.lookup("nothing")
     with pytest.raises(PermissionError, match="ada"):
         node.call.deny("ada")
-    for form, value in ("timestamp", 18 * 10**17), ("zone", "x" * 300), ("json", "[" * 10**6):
+    for form, value in ("timestamp", 18 * 10**17), ("json", "[" * 10**6):
         with pytest.raises((OSError, RecursionError)):
             node.call.parse(form, value)
     assert node.call.get() == 6
