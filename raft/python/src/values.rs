@@ -86,7 +86,7 @@ pub fn verify_state(py: Python<'_>, bytes: &[u8], marks_defaults: bool) -> PyRes
     Ok(())
 }
 
-/// Decodes a value or a state. `tolerance` is a `Tolerance` of `_records.py`, and zero is the strictest.
+/// Decodes a value or a state with a `Tolerance` of `_records.py`, of which zero is the strictest.
 #[pyfunction]
 #[pyo3(signature = (bytes, tolerance = 0))]
 pub fn decode<'py>(py: Python<'py>, bytes: &[u8], tolerance: u8) -> PyResult<Bound<'py, PyAny>> {
