@@ -46,10 +46,12 @@ const IDLE_TIME_BEFORE_TRIM: Micros = Micros(1_000_000);
 pub enum WorkerReport<M> {
     /// A result for the server.
     Event(BackgroundEvent),
-    /// A restored snapshot, which the driver passes to [`Server::set_restored_state`].
+    /// The end of a restore, with the state unless it has failed. The driver passes that to
+    /// [`Server::set_restored_state`], and reports [`BackgroundEvent::Restored`] in the same turn.
+    /// A turn in between could use the state, and the event would then look like a failure.
     ///
     /// [`Server::set_restored_state`]: crate::group::server::Server::set_restored_state
-    Restored(SnapshotMeta, ReplicatedState<M>),
+    Restored(SnapshotMeta, Option<ReplicatedState<M>>),
     /// The result of a self-check, which the driver passes to the server.
     SelfChecked(Option<Box<Rebuilt<M>>>),
 }
@@ -397,10 +399,7 @@ where
                 Err((work, _)) => work(),
             }
         });
-        if let Some(restored) = done? {
-            self.report(WorkerReport::Restored(whole.meta.clone(), restored));
-        }
-        self.report(WorkerReport::Event(BackgroundEvent::Restored));
+        self.report(WorkerReport::Restored(whole.meta.clone(), done?));
         Ok(())
     }
 

@@ -14,6 +14,7 @@ use states::Time;
 
 use crate::background::throttle::Throttle;
 use crate::background::worker::{Worker, WorkerReport};
+use crate::group::background::BackgroundEvent;
 use crate::group::server::{Event, Server};
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
@@ -310,7 +311,10 @@ impl<M: StateMachine + 'static> Driver<M> {
                 WorkerReport::Event(event) => self.events.push(Event::Background(event)),
                 WorkerReport::Restored(meta, restored) => {
                     server.force_bookkeeping();
-                    server.set_restored_state(meta, restored);
+                    if let Some(restored) = restored {
+                        server.set_restored_state(meta, restored);
+                    }
+                    self.events.push(Event::Background(BackgroundEvent::Restored));
                 }
                 WorkerReport::SelfChecked(rebuilt) => {
                     server.force_bookkeeping();
