@@ -65,6 +65,9 @@ pub struct Replica {
     /// responding. Useful if a snapshot is far larger than the log between two snapshots, so that
     /// catching up from the log is much cheaper.
     pub retains_log_for_offline_followers: bool,
+    /// Whether this node, as leader, asks the server to send a snapshot to a data node with an
+    /// empty log, even if its own log still has the first entry.
+    pub starts_followers_from_snapshot: bool,
     /// The index up to which the log may be compacted. A snapshot covers these entries, and any
     /// that remain are kept only for other nodes.
     compactable_index: LogIndex,
@@ -130,6 +133,7 @@ impl Replica {
             match_index: LogIndex(0),
             snapshot,
             retains_log_for_offline_followers: false,
+            starts_followers_from_snapshot: false,
             compactable_index: log.base().index,
             pending_log_reset: None,
             last_leader_clock_sample: LeaderClock::default(),

@@ -13,6 +13,7 @@ mod background;
 mod backups;
 mod clean_stop;
 mod disputes;
+mod empty_followers;
 mod events;
 mod health;
 mod health_evidence;

@@ -75,6 +75,11 @@ pub(super) struct SnapshotState<M> {
     pub obsolete_files: ObsoleteFiles,
     /// The outgoing snapshot transfer, and the followers that are waiting for one.
     pub sending: SnapshotSender,
+    /// For each follower that has no entries yet, the index that its first snapshot must cover.
+    /// It is fixed once, so that an interrupted transfer can resume while writes continue.
+    pub first_snapshot_indexes: BTreeMap<NodeId, LogIndex>,
+    /// The followers that wait for the snapshot that this node is taking for them.
+    pub awaiting_new_snapshot: Vec<NodeId>,
     /// Witnesses (voters without a state machine) that were sent a snapshot's metadata so that they
     /// skip ahead to it, each with the deadline for its acknowledgement.
     pub witness_ack_deadlines: BTreeMap<NodeId, Time>,
@@ -98,6 +103,8 @@ impl<M: StateMachine> SnapshotState<M> {
             witness_compaction_candidates: (!settings.kind.holds_data())
                 .then(|| CompactionPoints::new(settings)),
             obsolete_files: ObsoleteFiles::default(),
+            first_snapshot_indexes: BTreeMap::new(),
+            awaiting_new_snapshot: Vec::new(),
             witness_ack_deadlines: BTreeMap::new(),
             sending: SnapshotSender::new(settings, &replica.config),
             receiving: SnapshotReceiver::new(),
@@ -280,6 +287,11 @@ impl LocalSnapshots {
             self.request_scrub();
         }
         (index > LogIndex(0)).then_some(index)
+    }
+
+    /// Returns whether a requested snapshot has neither been installed nor failed yet.
+    pub fn is_requested(&self) -> bool {
+        self.requested_index > self.newest_position().index
     }
 
     fn newest_position(&self) -> LogPosition {

@@ -86,7 +86,8 @@ fn read_as<M: StateMachine>(
     let log = Log::recovered_with_evicted(snapshot.as_ref(), evicted, entries);
     let is_on_disk = state.0.on_disk().is_some();
     if let Some(machine) = OnDisk::of(&mut state.0) {
-        disk_machine::open_copy(machine, &mut state.1, disk, cluster, &log)?;
+        let may_rebuild = program.is_some_and(|it| it.accepts_differences);
+        disk_machine::open_copy(machine, &mut state.1, disk, cluster, &log, may_rebuild)?;
     } else {
         disk_machine::refuse_directory(disk)?;
         if let Some(meta) = &snapshot {

@@ -60,8 +60,8 @@ enum ReplicationMode {
     /// The logs match, and the leader pipelines requests without waiting for replies. `waiting_since` is
     /// when the follower last made progress or the wait for a reply began; polls are timed from it.
     Replicate { in_flight: VecDeque<InFlightAppend>, waiting_since: Time },
-    /// The follower needs entries that the log no longer has, so it is being sent a snapshot up to
-    /// index `last_included_index`. No entries are sent meanwhile.
+    /// The follower is empty or needs entries that the log no longer has, so it is being sent a
+    /// snapshot up to at least `last_included_index`. No entries are sent meanwhile.
     Snapshot { last_included_index: LogIndex },
 }
 

@@ -55,9 +55,10 @@ impl Leader {
     /// Takes the next replication step for each follower: sends an AppendEntries, or asks the
     /// server to read evicted entries from disk or to send a snapshot.
     pub(super) fn replicate(&mut self, replica: &mut Replica) {
+        let skipping = self.followers_that_skip_history(replica);
         for (peer, progress) in &mut self.progress {
             let end = last_sendable_index(replica, *peer);
-            match progress.next_action(replica, end) {
+            match progress.next_action(replica, end, skipping.contains(peer)) {
                 ReplicationAction::Nothing => {}
                 ReplicationAction::Append(request) => {
                     replica.send(*peer, Message::AppendEntries(request));
@@ -79,6 +80,15 @@ impl Leader {
                 }
             }
         }
+    }
+
+    /// Returns the followers that must get a snapshot if their log turns out to be empty.
+    fn followers_that_skip_history(&self, replica: &Replica) -> Vec<NodeId> {
+        if !replica.starts_followers_from_snapshot {
+            return Vec::new();
+        }
+        let unmatched = self.progress.iter().filter(|(_, it)| it.match_index() == LogIndex(0));
+        unmatched.map(|(peer, _)| *peer).filter(|peer| !self.is_witness(replica, *peer)).collect()
     }
 
     /// Handles entries that the server has read from disk for a lagging follower. They are buffered

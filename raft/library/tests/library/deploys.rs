@@ -9,8 +9,8 @@ use library::testing::check_deploy;
 use library::{Application, At, Builder, Consistency, Handle, LogTime, MemoryMachine, Node};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Site, assert_contains, read, wait_until, with_timeout, write};
-use crate::on_disk::vault::{Versioned, vault};
+use crate::cluster::{Site, assert_contains, leader, read, wait_until, with_timeout, write};
+use crate::on_disk::vault::{Vault, Versioned, vault};
 
 /// A counter whose replies do not show its total. The fee is a setting of the program.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -157,6 +157,55 @@ async fn a_backup_that_would_lose_a_field_is_refused_and_blocks_no_later_restore
     assert_eq!(read(&restored).await, 9);
     restored.shutdown().await.unwrap();
     assert_eq!(read(&site.start(0, renamed().accept_differences()).await).await, 0);
+}
+
+#[tokio::test]
+async fn a_new_host_applies_no_command_from_before_it_joined() {
+    let site = Site::new(3);
+    let nodes = site.start_all(|_| account(1)).await;
+    let leader = leader(&nodes).await;
+    wait_until("the first snapshot", async || nodes[leader].status()?.snapshot).await;
+    write(&nodes[leader], Command::Pay(10)).await;
+    let replaced = (leader + 1) % 3;
+    nodes[replaced].shutdown().await.unwrap();
+    fs::remove_dir_all(site.data(replaced)).unwrap();
+    // This program would panic at the payment, which is below its fee.
+    assert_eq!(read(&site.start(replaced, account(11)).await).await, 9);
+}
+
+/// Leaves the directory of a single node with a total of 9, whose log would give another total.
+async fn vault_with_old_history(site: &Site) {
+    let node = site.start_all(|_| vault()).await.remove(0);
+    write(&node, 7).await;
+    node.shutdown().await.unwrap();
+    Vault::add_to_file(&site.data(0).join("machine-0"), 2);
+}
+
+#[tokio::test]
+async fn recovery_continues_from_the_database_even_if_the_log_is_complete() {
+    let (site, new) = (Site::new(1), Site::new(1));
+    vault_with_old_history(&site).await;
+    assert_eq!(read(&new.start(0, vault().recover(site.data(0))).await).await, 9);
+}
+
+#[tokio::test]
+async fn a_lost_database_is_rebuilt_from_a_complete_log_only_on_request() {
+    let (site, new) = (Site::new(1), Site::new(1));
+    vault_with_old_history(&site).await;
+    fs::remove_dir_all(site.data(0).join("machine-0")).unwrap();
+    let recover = || vault().recover(site.data(0));
+    assert_contains(new.place(0, recover()).start().await.unwrap_err(), "database is missing");
+    assert_eq!(read(&new.start(0, recover().accept_differences()).await).await, 7);
+}
+
+#[tokio::test]
+async fn new_members_get_the_database_even_if_the_log_is_complete() {
+    let mut site = Site::new(1);
+    vault_with_old_history(&site).await;
+    site.listed = 3;
+    for node in &site.start_all(|_| vault()).await {
+        assert_eq!(read(node).await, 9);
+    }
 }
 
 #[tokio::test]

@@ -279,6 +279,7 @@ impl<M: StateMachine> Applier<M> {
         self.replies.clear();
         self.verifier.iter_mut().for_each(|verifier| verifier.on_state_replaced(applied));
         (self.deployment.is_pristine, self.deployment.owes_reset) = (false, false);
+        self.deployment.formed_at = None;
         self.announce_version();
     }
 

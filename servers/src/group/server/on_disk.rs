@@ -125,11 +125,18 @@ impl<M: StateMachine> Server<M> {
         for witness in Vec::from_iter(followers.extract_if(.., needs_no_data)) {
             self.skip_witness_ahead(witness);
         }
-        let Some(exports) = &mut self.snapshots.on_disk_machine_exports else {
-            return self.snapshots.sending.add(followers);
-        };
-        let checkpoint = self.raft.replica.snapshot().map_or(LogIndex(0), |it| it.position.index);
-        exports.add_followers(followers, checkpoint, self.now);
+        let covered = self.raft.replica.snapshot().map_or(LogIndex(0), |it| it.position.index);
+        for follower in followers {
+            let needed = self.first_snapshot_index(follower).max(covered);
+            match &mut self.snapshots.on_disk_machine_exports {
+                Some(exports) => exports.add_followers(vec![follower], needed, self.now),
+                None if needed > covered && self.applier.is_trusted() => {
+                    self.request_snapshot();
+                    self.snapshots.awaiting_new_snapshot.push(follower);
+                }
+                None => self.snapshots.sending.add(vec![follower]),
+            }
+        }
     }
 
     /// Discards an export that is missing, or that a follower has found damaged.

@@ -158,6 +158,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Advances the exports and snapshot transfers that followers and backups need.
     pub(super) fn advance_snapshots(&mut self) {
+        self.advance_empty_followers();
         self.advance_exports();
         self.advance_sending();
         self.expire_witness_snapshots();

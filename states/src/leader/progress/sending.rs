@@ -14,13 +14,19 @@ const MAX_PROBE_BYTES: usize = 4096;
 impl Progress {
     /// Decides what to send to the follower now, and records it as sent. No entry after `end` is
     /// included. A follower whose software does not support the log's feature level gets nothing.
-    pub fn next_action(&mut self, replica: &Replica, end: LogIndex) -> ReplicationAction {
+    /// With `skips_history`, a follower that needs the first entry gets a snapshot instead.
+    pub fn next_action(
+        &mut self,
+        replica: &Replica,
+        end: LogIndex,
+        skips_history: bool,
+    ) -> ReplicationAction {
         if self.supported_level_and_report_time.map_or(Level::FIRST, |(level, _)| level)
             < replica.log.level()
         {
             return ReplicationAction::Nothing;
         }
-        let next = self.next_entries(replica, end);
+        let next = self.next_entries(replica, end, skips_history);
         if let ReplicationAction::Nothing = next {
             self.empty_append_if_overdue(replica).map_or(next, ReplicationAction::EmptyAppend)
         } else {
@@ -51,7 +57,12 @@ impl Progress {
 
     /// Builds the next probe or batch of entries up to `end`, if flow control allows one. Asks for
     /// a disk read or a snapshot instead if the entries are not in memory.
-    fn next_entries(&mut self, replica: &Replica, end: LogIndex) -> ReplicationAction {
+    fn next_entries(
+        &mut self,
+        replica: &Replica,
+        end: LogIndex,
+        skips_history: bool,
+    ) -> ReplicationAction {
         let limit = match &self.mode {
             ReplicationMode::Probe { outstanding: Some(_), .. } => {
                 return ReplicationAction::Nothing;
@@ -76,6 +87,12 @@ impl Progress {
             ReplicationMode::Snapshot { .. } => return ReplicationAction::Nothing,
         };
         let previous_index = LogIndex(self.next_index.0 - 1);
+        if skips_history && previous_index == LogIndex(0) {
+            let last_included_index =
+                replica.snapshot().map_or(LogIndex(0), |it| it.position.index);
+            self.mode = ReplicationMode::Snapshot { last_included_index };
+            return ReplicationAction::Snapshot;
+        }
         let Some(previous_term) = replica.log.term_at(previous_index) else {
             let newest = replica.snapshot().expect("what the log lacks, a snapshot covers");
             self.mode = ReplicationMode::Snapshot { last_included_index: newest.position.index };

@@ -31,6 +31,16 @@ pub fn vault() -> Builder<Vault> {
     Node::builder_on_disk("counter")
 }
 
+impl Vault {
+    /// Changes the total of a stopped node, as if an earlier program had had other logic.
+    pub fn add_to_file(directory: &Path, amount: u64) {
+        let file = directory.join(FILE);
+        let mut vault: Vault = rmp_serde::from_slice(&fs::read(&file).unwrap()).unwrap();
+        vault.total += amount;
+        fs::write(file, rmp_serde::to_vec(&vault).unwrap()).unwrap();
+    }
+}
+
 /// Returns how often the node with this data directory has called a method.
 pub fn calls(data: &Path, method: &str) -> u64 {
     fs::metadata(data.with_extension(method)).map_or(0, |file| file.len())

@@ -23,6 +23,8 @@ pub(super) struct Deployment {
     pub program: Program,
     /// Whether the state is still the initial one that this program created.
     pub is_pristine: bool,
+    /// The entry that stated a new cluster's version, if this process has applied it.
+    pub formed_at: Option<LogIndex>,
     /// The last entry that contained a command, or raised the version.
     pub last_change: LogIndex,
     /// Why this program cannot continue the state.
@@ -41,6 +43,7 @@ impl Deployment {
         Deployment {
             program: Program { version: u32::MAX, oldest_version: 1, accepts_differences: false },
             is_pristine,
+            formed_at: None,
             last_change: LogIndex(0),
             failure: None,
             owes_reset: false,
@@ -89,6 +92,11 @@ impl<M: StateMachine> Applier<M> {
     /// Returns whether the state is still the initial one that this program created.
     pub fn is_pristine(&self) -> bool {
         self.deployment.is_pristine
+    }
+
+    /// Returns whether the state may have changed since the cluster was formed.
+    pub fn has_history(&self) -> bool {
+        !self.is_pristine() && self.deployment.formed_at != Some(self.last_change())
     }
 
     /// Returns the last entry that has had a command since the node started.
@@ -158,6 +166,9 @@ impl<M: StateMachine> Applier<M> {
         };
         self.deployment.last_change = index;
         let was_pristine = std::mem::take(&mut self.deployment.is_pristine);
+        if was_pristine && matches!(items, [Item::RaiseApplicationVersion(_)]) {
+            self.deployment.formed_at = Some(index);
+        }
         let refusal = self.deployment.program.refusal_of(if was_pristine { to } else { from });
         if was_pristine || to > from {
             self.machine.set_version(to);

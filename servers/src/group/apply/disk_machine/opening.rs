@@ -302,14 +302,15 @@ pub(crate) fn import<D: Disk>(
     Ok(())
 }
 
-/// Opens a temporary copy of a stopped node's database. A log that begins with its first entry
-/// needs no copy.
+/// Opens a temporary copy of a stopped node's database. Even a complete log is no substitute, since
+/// this program may apply it differently. Only with `may_rebuild` does it replace a lost database.
 pub(crate) fn open_copy(
     machine: &mut OnDisk,
     sessions: &mut Sessions,
     disk: &impl Disk,
     cluster: ClusterId,
     log: &Log,
+    may_rebuild: bool,
 ) -> Result<(), OpenError> {
     let temporary = std::env::temp_dir();
     let failed =
@@ -317,10 +318,20 @@ pub(crate) fn open_copy(
     let scratch =
         machine.scratch.insert(Arc::new(ScratchDirectory::new(&temporary).map_err(failed)?));
     let copy = scratch.path().join(FIRST_DIRECTORY);
-    let Some(contents) = base(disk, cluster, log.base(), sessions)? else {
-        return machine.open_new(copy);
+    let is_lost = |name: &str| machine::is_empty(&disk.path(name)).unwrap_or(false);
+    let name = &match base(disk, cluster, log.base(), sessions)? {
+        Some(SnapshotContents { directory: Some(name), .. }) => name,
+        Some(export) => return export.import(machine, copy, NodeId(0)),
+        None if plan(&list(disk)?, false, log) != OpenPlan::Open
+            || (may_rebuild && is_lost(FIRST_DIRECTORY)) =>
+        {
+            return machine.open_new(copy);
+        }
+        None => FIRST_DIRECTORY.to_owned(),
     };
-    let Some(name) = &contents.directory else { return contents.import(machine, copy, NodeId(0)) };
+    if is_lost(name) {
+        return Err(metadata::MISSING.at(disk.describe(name)));
+    }
     machine::copy_tree(&disk.path(name), &copy).map_err(failed)?;
     machine.load(copy, cluster, None, log)?.map_err(|mismatch| match mismatch {
         metadata::AHEAD => {
