@@ -32,6 +32,10 @@ impl Batteries {
     /// returns an error, nothing is written. A run whose result is discarded may have seen a mix of
     /// older and newer values.
     ///
+    /// Pass an `async move |tx|` closure, and clone the maps that you need afterwards. With a
+    /// closure that borrows them, the compiler cannot prove that the future is `Send`, as
+    /// `tokio::spawn` requires.
+    ///
     /// # Errors
     /// Returns the function's own error, [`Error::Conflict`] after [`MAX_ATTEMPTS`] runs, or the
     /// error of a failed request.

@@ -7,7 +7,11 @@ use crate as raft;
 use crate::batteries::{Change, Error};
 
 #[tokio::test]
-async fn the_examples_run() -> TestResult {
+async fn the_examples_run_in_a_spawned_task() {
+    tokio::spawn(async { examples().await.unwrap() }).await.unwrap();
+}
+
+async fn examples() -> TestResult {
     use raft::batteries::{Batteries, Objects};
 
     let cluster = raft::testing::cluster(3, Objects::default()).await?;
@@ -26,7 +30,7 @@ async fn the_examples_run() -> TestResult {
     assert!(stock.remove("pears").await?);
 
     let accounts = batteries.map::<String, i64>("accounts");
-    let left = batteries.transact(async |tx| {
+    let left = batteries.transact(async move |tx| {
         let ada = tx.get(&accounts, "ada").await?.unwrap_or(100);
         let bob = tx.get(&accounts, "bob").await?.unwrap_or(100);
         tx.insert(&accounts, "ada", &(ada - 30))?;
