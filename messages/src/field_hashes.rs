@@ -5,7 +5,7 @@
 //! Nodes store and exchange these hashes, so the functions here must never change.
 
 /// Maximum number of paths. A value with more has only one hash.
-const MAX_PATHS: usize = 256;
+const MAX_PATHS: usize = 1024;
 /// Maximum number of names in a path, which recursive types would exceed. Deeper names join the context.
 const MAX_PATH_LENGTH: u32 = 16;
 
@@ -74,6 +74,11 @@ impl FieldPath {
     #[must_use]
     pub fn at(self, key: u64) -> FieldPath {
         FieldPath { context: mix(self.context, key), ..self }
+    }
+
+    /// Returns the hash of the path, as in [`FieldHash::path`].
+    pub fn path(self) -> u32 {
+        self.path
     }
 
     /// Returns the hash of a value at this place.
@@ -157,7 +162,8 @@ impl FieldHashes {
     }
 
     /// Compares two values. A field that only one of them has must hold its default, or belong to
-    /// the higher version, whose defaults may be unknown.
+    /// the higher version, whose defaults may be unknown. A single hash for too many paths cannot
+    /// tell such a field from a difference.
     pub fn compare(&self, other: &FieldHashes) -> Agreement {
         if self.fields.is_empty() || other.fields.is_empty() {
             return Agreement::Unknown;
@@ -171,7 +177,9 @@ impl FieldHashes {
             })
         };
         let is_equal = match self.is_collapsed() || other.is_collapsed() {
-            true => self.total() == other.total(),
+            true if self.total() == other.total() => true,
+            true if self.version != other.version => return Agreement::Unknown,
+            true => false,
             false => is_within(self, other) && is_within(other, self),
         };
         match is_equal {

@@ -16,6 +16,7 @@ mod losses;
 mod memory;
 pub(crate) mod nesting;
 mod snapshot;
+mod stored_fields;
 #[cfg(test)]
 mod tests;
 
@@ -59,7 +60,8 @@ use crate::{Builder, StateMachine};
 /// | rename, convert or remove data | move or empty it in [`on_upgrade`](MemoryMachine::on_upgrade) |
 ///
 /// One release later, raise [`OLDEST_VERSION`](Self::OLDEST_VERSION), and delete the old branch, the
-/// hook and the emptied field.
+/// hook and the emptied field. Give that field `#[serde(default)]` when you add the hook, so that
+/// you can go back from the release that deletes it.
 ///
 /// A program that breaks these rules changes no acknowledged data. A node that computes a different
 /// result than its leader continues from the leader's state, with the warning `result-differed`. A

@@ -318,7 +318,9 @@ impl<A> Handle<A> {
     ///
     /// # Errors
     /// Returns an error if the node failed before or during the shutdown. Having been removed from
-    /// the cluster does not count as a failure.
+    /// the cluster does not count as a failure. Nor does a failed snapshot, which is logged: the
+    /// next start then replays the log, as after a crash. Call [`snapshot`](Self::snapshot) first
+    /// to get that error.
     pub async fn shutdown(&self) -> Result<(), Error> {
         self.undos.wait(None, &self.running, self.running.config().client_timeout).await;
         self.running.stop();

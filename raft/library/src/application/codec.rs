@@ -20,6 +20,7 @@ use super::digest::fingerprint;
 use super::fields::Fields;
 use super::losses::{self, Loss};
 use super::nesting::{MAX_DECODED_DEPTH, MAX_DEPTH, SHALLOW_DEPTH, on_large_stack};
+use super::stored_fields::StoredFields;
 use super::{Application, Untyped, context, exact};
 use crate::MAX_COMMAND;
 
@@ -32,6 +33,10 @@ const EXACT_REPLIES: Level = Level::TWELFTH;
 const NOT_MESSAGEPACK: u8 = 0xc1;
 /// The second byte of a value in the exact encoding.
 const EXACT: u8 = 0xff;
+
+/// How often a state that seems changed is decoded again. Hashes that vary, because they depend on
+/// the order of a hash map, must not keep a program from loading its own snapshot.
+const REPEATED_READS: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
@@ -66,8 +71,13 @@ pub fn check_round_trip<T: Serialize + DeserializeOwned>(
     sent: u64,
     bytes: &[u8],
 ) -> Result<(), String> {
-    match fingerprint(&read::<T>(bytes)?, MAX_DEPTH).map_err(cannot_encode::<T>)? == sent {
-        true => Ok(()),
+    read_copy::<T>(sent, bytes).map(drop)
+}
+
+fn read_copy<T: Serialize + DeserializeOwned>(sent: u64, bytes: &[u8]) -> Result<T, String> {
+    let copy = read(bytes)?;
+    match fingerprint(&copy, MAX_DEPTH).map_err(cannot_encode::<T>)? == sent {
+        true => Ok(copy),
         false => Err(cannot_encode::<T>(
             "it would be decoded as another value. Look for an untagged enum with an earlier variant \
              that accepts it, a field that is not deserialized, keys that serialize alike, and in \
@@ -82,23 +92,25 @@ pub fn append<T>(value: &T, out: &mut Vec<u8>) -> Result<(), String>
 where
     T: Serialize + DeserializeOwned,
 {
-    append_within(value, MAX_DEPTH, out)
+    append_within(value, MAX_DEPTH, out, drop)
 }
 
-fn append_within<T: Serialize + DeserializeOwned>(
+/// Like [`append`], with a depth limit. Passes the decoded copy of the value to `inspect`.
+pub fn append_within<T: Serialize + DeserializeOwned, R>(
     value: &T,
     max_depth: usize,
     out: &mut Vec<u8>,
-) -> Result<(), String> {
+    inspect: impl FnOnce(T) -> R,
+) -> Result<R, String> {
     // Catch panics: a `Deserialize` that asserts an invariant would otherwise crash all nodes at
     // the same entry.
     let appended = catch(|| {
         let (sent, begin) = (fingerprint(value, max_depth).map_err(cannot_encode::<T>)?, out.len());
         let mut attempt = |encoding: Encoding| {
             out.truncate(begin);
-            encoding.write(value, out).and_then(|()| check_round_trip::<T>(sent, &out[begin..]))
+            encoding.write(value, out).and_then(|()| read_copy(sent, &out[begin..]))
         };
-        attempt(Encoding::MessagePack).or_else(|_| attempt(Encoding::Exact))
+        attempt(Encoding::MessagePack).or_else(|_| attempt(Encoding::Exact)).map(inspect)
     });
     appended.unwrap_or_else(|panic| Err(cannot_encode::<T>(panic.0)))
 }
@@ -135,7 +147,7 @@ where
     T: Serialize + DeserializeOwned,
 {
     let mut bytes = Vec::with_capacity(128);
-    append_within(value, max_depth, &mut bytes).map(|()| bytes)
+    append_within(value, max_depth, &mut bytes, drop).map(|()| bytes)
 }
 
 /// Decodes a value, on any thread.
@@ -203,6 +215,29 @@ pub fn read_and_compare<T: Serialize + DeserializeOwned>(
     let value = read(bytes)?;
     let loss = losses::find(bytes, &encode_like(bytes, &value)?, allows_more_fields)?;
     Ok((value, loss))
+}
+
+/// Like [`read_and_compare`], for a state whose writer has recorded these hashes.
+pub fn read_and_check<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    stored: &StoredFields,
+    allows_more_fields: bool,
+) -> Result<(T, Option<Loss>), String> {
+    let value = read(bytes)?;
+    if let Some(own) = StoredFields::of(&value) {
+        let loss = stored.find_loss(&value, &own, allows_more_fields);
+        // Types with the same encoding, such as an array and a list, may have different hashes.
+        if loss.is_none() || encode_like(bytes, &value)? == bytes {
+            return Ok((value, None));
+        }
+        let is_repeated =
+            |_| read::<T>(bytes).is_ok_and(|it| StoredFields::of(&it).is_some_and(|it| it == own));
+        if !matches!(loss, Some(Loss::Value(_))) || (0..REPEATED_READS).all(is_repeated) {
+            return Ok((value, loss));
+        }
+    }
+    drop(value);
+    read_and_compare(bytes, allows_more_fields)
 }
 
 fn encode_like<T: Serialize>(bytes: &[u8], value: &T) -> Result<Vec<u8>, String> {

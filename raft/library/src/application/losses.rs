@@ -1,7 +1,7 @@
 //! Finds stored data that a program would lose by decoding it. Serde ignores unknown fields, and a
 //! type may narrow a value. The decoded value is therefore encoded again, and each stored value is
 //! looked up in the result by its path. Paths exclude positions in sequences, since sets have no
-//! order.
+//! order. This checks commands, and snapshots without [hashes](super::stored_fields).
 
 use std::collections::HashMap;
 use std::fmt;
@@ -22,8 +22,8 @@ pub enum Loss {
     Field(String),
     /// The program decodes a value in this field as a different value.
     Value(String),
-    /// The program lacks this empty field, and gives another field a non-empty default. The field
-    /// may have been renamed.
+    /// The program lacks this field, which holds its default, and has a new field that may have
+    /// another value. The field may have been renamed.
     Replaced(String),
 }
 
@@ -34,7 +34,7 @@ impl fmt::Display for Loss {
             Loss::Value(name) => write!(f, "this program would change a value in {name:?}"),
             Loss::Replaced(name) => write!(
                 f,
-                "this program lacks the field {name:?}, and would give a new field a value that is not empty"
+                "this program lacks the field {name:?}, and has a new field that may change its value"
             ),
         }
     }
@@ -67,6 +67,9 @@ trait Observer {
     /// Called for each non-empty value, and for each element of a sequence.
     fn value(&mut self, hash: u64);
 
+    /// Called for each zero, `false` and empty string.
+    fn empty(&mut self, _hash: u64) {}
+
     /// Called before the value of a struct field or map entry.
     fn enter(&mut self, _hash: u64, _name: &str) {}
 
@@ -81,6 +84,10 @@ struct HashSum(u64);
 impl Observer for HashSum {
     fn value(&mut self, hash: u64) {
         self.0 = self.0.wrapping_add(hash);
+    }
+
+    fn empty(&mut self, hash: u64) {
+        self.value(hash);
     }
 
     fn enter(&mut self, hash: u64, _: &str) {
@@ -106,12 +113,17 @@ impl Observer for KeyCollector<'_> {
 #[derive(Default)]
 struct Counts {
     values: HashMap<u64, u64>,
+    empties: HashMap<u64, u64>,
     keys: std::collections::HashSet<u64>,
 }
 
 impl Observer for Counts {
     fn value(&mut self, hash: u64) {
         *self.values.entry(hash).or_default() += 1;
+    }
+
+    fn empty(&mut self, hash: u64) {
+        *self.empties.entry(hash).or_default() += 1;
     }
 
     fn enter(&mut self, hash: u64, _: &str) {
@@ -133,6 +145,11 @@ struct LossSearch {
 }
 
 impl LossSearch {
+    fn lose_value(&mut self) {
+        self.loss
+            .get_or_insert_with(|| Loss::Value(self.path.first().cloned().unwrap_or_default()));
+    }
+
     fn lose_field(&mut self, place: usize) {
         if !self.allows_more_fields && self.loss.is_none() {
             self.loss = Some(Loss::Field(self.path[place].clone()));
@@ -145,10 +162,15 @@ impl Observer for LossSearch {
         match (self.missing, self.counts.values.get_mut(&hash)) {
             (Some(place), _) => self.lose_field(place),
             (None, Some(count @ 1..)) => *count -= 1,
-            (None, _) if self.loss.is_none() => {
-                self.loss = Some(Loss::Value(self.path.first().cloned().unwrap_or_default()));
-            }
-            (None, _) => {}
+            (None, _) => self.lose_value(),
+        }
+    }
+
+    fn empty(&mut self, hash: u64) {
+        match (self.missing, self.counts.empties.get_mut(&hash)) {
+            (Some(_), _) => {}
+            (None, Some(count @ 1..)) => *count -= 1,
+            (None, _) => self.lose_value(),
         }
     }
 
@@ -178,8 +200,9 @@ struct Walker<'a> {
 
 impl Walker<'_> {
     fn leaf<E>(self, value: u64) -> Result<(), E> {
-        if value != 0 {
-            self.observer.value(self.place.hash(value));
+        match value {
+            0 => self.observer.empty(self.place.hash(0)),
+            _ => self.observer.value(self.place.hash(value)),
         }
         Ok(())
     }
@@ -194,8 +217,8 @@ impl<'de> DeserializeSeed<'de> for Walker<'_> {
 }
 
 macro_rules! leaves {
-    ($($method:ident($($value:ident: $type:ty)?) = $hash:expr;)+) => {
-        $(fn $method<E: Error>(self $(, $value: $type)?) -> Result<(), E> {
+    ($($method:ident($value:ident: $type:ty) = $hash:expr;)+) => {
+        $(fn $method<E: Error>(self, $value: $type) -> Result<(), E> {
             self.leaf($hash)
         })+
     };
@@ -216,8 +239,14 @@ impl<'de> Visitor<'de> for Walker<'_> {
         visit_u128(value: u128) = hash_integer(value.cast_signed());
         visit_f64(value: f64) = hash_float(value);
         visit_bytes(value: &[u8]) = hash_bytes(value);
-        visit_none() = 0;
-        visit_unit() = 0;
+    }
+
+    fn visit_none<E: Error>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<(), E> {
+        Ok(())
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {

@@ -13,7 +13,8 @@ use servers::os::log;
 use servers::os::panics::catch;
 
 use super::host::Hosted;
-use super::snapshot::{LAST_CHUNK, MORE_CHUNKS, Snapshot, VERSION_CHUNK};
+use super::snapshot::{FIELDS_CHUNK, LAST_CHUNK, MORE_CHUNKS, Snapshot, VERSION_CHUNK};
+use super::stored_fields::StoredFields;
 use super::{Application, Host, codec, commands, context, digest, field_hashes};
 use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable, Upgrade};
 
@@ -114,6 +115,8 @@ pub struct InMemory<M> {
     initial: Hosted<M>,
     /// The field hashes of the initial state, which identify fields that have their default values.
     defaults: Arc<FieldHashes>,
+    /// The same, in the form in which snapshots record them.
+    initial_fields: Arc<StoredFields>,
     /// An early clone of the state, and its hashes. If the clone changes, it shares mutable data
     /// with the live state.
     canary: (Hosted<M>, Arc<FieldHashes>),
@@ -123,6 +126,8 @@ pub struct InMemory<M> {
     initial_host: Host,
     /// The chunks of the snapshot being restored, collected until the last one arrives.
     restore_buffer: Vec<u8>,
+    /// The encoded hashes of the snapshot being restored, if it records them.
+    restored_fields: Vec<u8>,
     /// The version of the program that wrote the snapshot being restored, if the snapshot records
     /// it.
     writer_version: Option<u32>,
@@ -137,12 +142,14 @@ impl<M: MemoryMachine> InMemory<M> {
         InMemory {
             state: initial.clone(),
             canary: (initial.clone(), Arc::clone(&defaults)),
+            initial_fields: Arc::new(initial.with(StoredFields::of).unwrap_or_default()),
             initial,
             defaults,
             applied_commands: 0,
             initial_host: host.clone(),
             host,
             restore_buffer: Vec::new(),
+            restored_fields: Vec::new(),
             writer_version: None,
             why_unreadable: None,
             failure: None,
@@ -176,9 +183,13 @@ impl<M: MemoryMachine> InMemory<M> {
 
     /// Decodes a snapshot's state. Fields that a later program has added may be dropped, since nothing
     /// may use them before its version is in force.
-    fn decode(&self, bytes: &[u8]) -> Result<M, String> {
+    fn decode(&self, bytes: &[u8], fields: &[u8]) -> Result<M, String> {
         let is_from_later_program = self.writer_version > Some(M::VERSION);
-        match codec::read_and_compare(bytes, is_from_later_program)? {
+        let loaded = match fields {
+            [] => codec::read_and_compare(bytes, is_from_later_program)?,
+            _ => codec::read_and_check(bytes, &codec::read(fields)?, is_from_later_program)?,
+        };
+        match loaded {
             (_, Some(loss)) if !self.host.rules.accepts_losses => Err(format!(
                 "{loss}. Move or empty it in `on_upgrade`, and delete it one release later"
             )),
@@ -273,7 +284,8 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
         self.check_sharing();
-        Box::new(Snapshot::new(self.state.clone(), self.host.rules.level))
+        let initial_fields = Arc::clone(&self.initial_fields);
+        Box::new(Snapshot::new(self.state.clone(), initial_fields, self.host.rules.level))
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
@@ -282,11 +294,13 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
             &[a, b, c, d, VERSION_CHUNK] => {
                 self.writer_version = Some(u32::from_le_bytes([a, b, c, d]))
             }
+            [bytes @ .., FIELDS_CHUNK] => self.restored_fields.extend_from_slice(bytes),
             [bytes @ .., MORE_CHUNKS] => self.restore_buffer.extend_from_slice(bytes),
             [bytes @ .., LAST_CHUNK] => {
                 self.restore_buffer.extend_from_slice(bytes);
                 let bytes = mem::take(&mut self.restore_buffer);
-                let decoded = self.host.call(|| self.decode(&bytes));
+                let fields = mem::take(&mut self.restored_fields);
+                let decoded = self.host.call(|| self.decode(&bytes, &fields));
                 self.state = self.host.hold(decoded.map_err(|why| {
                     self.why_unreadable = Some(why);
                     unreadable

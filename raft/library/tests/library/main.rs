@@ -6,6 +6,7 @@ mod callbacks;
 mod cancellation;
 mod cluster;
 mod deploys;
+mod edited_types;
 mod failures;
 mod footprint;
 mod guest;

@@ -48,6 +48,16 @@ fn records_of_another_cluster_or_beyond_the_log_are_dropped() {
 }
 
 #[test]
+fn a_value_with_too_many_paths_differs_only_within_one_version() {
+    let wide = |version, paths| hashes(version, &Vec::from_iter((0..paths).map(|name| (name, 1))));
+    assert_eq!(wide(1, 2_000).compare(&wide(2, 2_000)), Agreement::Equal);
+    assert_eq!(wide(1, 2_000).compare(&wide(1, 2_001)), Agreement::Different);
+    for paths in [1_000, 2_000] {
+        assert_eq!(wide(1, paths).compare(&wide(2, 2_001)), Agreement::Unknown);
+    }
+}
+
+#[test]
 fn an_added_field_is_no_difference_but_a_removed_or_changed_one_is() {
     let old = hashes(1, &[(1, 5), (2, 6)]);
     for (new, agreement) in [

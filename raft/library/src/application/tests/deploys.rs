@@ -1,12 +1,13 @@
 //! What counts as a difference between two programs, and as a loss of stored data.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
 use crate::application::losses::Loss;
+use crate::application::stored_fields::StoredFields;
 use crate::application::{codec, field_hashes};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -61,4 +62,79 @@ fn hashes_ignore_types_and_the_order_of_sets_but_not_that_of_lists() {
     let list = field_hashes::of_state(&vec![1_u8, 2]);
     assert_eq!(list, field_hashes::of_state(&vec![1.0, 2.0]));
     assert_ne!(list, field_hashes::of_state(&vec![2_u8, 1]));
+}
+
+#[test]
+fn an_empty_value_must_stay_empty() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "u32")]
+    struct AtLeastOne(u32);
+
+    impl From<u32> for AtLeastOne {
+        fn from(number: u32) -> AtLeastOne {
+            AtLeastOne(number.max(1))
+        }
+    }
+
+    let changed = Some(Loss::Value("count".to_owned()));
+    assert_eq!(loss::<BTreeMap<String, AtLeastOne>>(json!({"count": 0})), changed);
+    assert_eq!(loss::<BTreeMap<String, Option<f64>>>(json!({"count": 0, "none": null})), None);
+}
+
+#[test]
+fn the_order_counts_in_each_list_that_a_state_holds() {
+    #[derive(Serialize)]
+    struct Holder<T> {
+        held: T,
+    }
+
+    fn check<T: Serialize>(hold: fn(Vec<u8>) -> T) {
+        let hashes = |list| field_hashes::of_state(&Holder { held: hold(list) });
+        assert_ne!(hashes(vec![1, 2]), hashes(vec![2, 1]), "{}", std::any::type_name::<T>());
+    }
+    check(|list| list);
+    check(VecDeque::from);
+    check(Vec::into_boxed_slice);
+    check(|list| Some(Box::new(Holder { held: list })));
+    check(|list| (0, Ok::<_, ()>(list)));
+    check(|list| HashMap::from([(0, vec![list])]));
+    check(|list| BTreeMap::from([(list, 1)]));
+}
+
+/// A set that is serialized through a list, in one of several ways.
+struct Listed<const WAY: u8>(HashSet<u32>);
+
+impl<const WAY: u8> Serialize for Listed<WAY> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let list = Vec::from_iter(self.0.iter().copied());
+        match WAY {
+            0 => list.serialize(to),
+            1 => (list,).serialize(to),
+            2 => BTreeMap::from([(0, list)]).serialize(to),
+            3 => (&Vec::from_iter(self.0.iter()),).serialize(to),
+            _ => Box::new((list,)).serialize(to),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Listed<4> {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        <(HashSet<u32>,)>::deserialize(from).map(|(set,)| Listed(set))
+    }
+}
+
+#[test]
+fn the_order_does_not_count_in_a_list_that_serialize_builds() {
+    let state = || {
+        let set = || HashSet::from_iter(0..50);
+        (Listed::<0>(set()), Listed::<1>(set()), Listed::<2>(set()), Listed::<3>(set()))
+    };
+    assert_eq!(field_hashes::of_state(&state()), field_hashes::of_state(&state()));
+}
+
+#[test]
+fn a_program_loads_its_own_state_even_if_its_hashes_vary() {
+    let state = Listed::<4>(HashSet::from_iter(0..50));
+    let (bytes, stored) = (rmp_serde::to_vec(&state).unwrap(), StoredFields::of(&state).unwrap());
+    assert_eq!(codec::read_and_check::<Listed<4>>(&bytes, &stored, false).unwrap().1, None);
 }

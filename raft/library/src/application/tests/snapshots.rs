@@ -53,7 +53,7 @@ impl<T: State, const VERIFIES: bool> MemoryMachine for Holder<T, VERIFIES> {
 fn round_trip<T: State, const VERIFIES: bool>(state: &T) -> Result<usize, String> {
     let machine = |held: Option<&T>, expected: Option<&T>| {
         let [held, expected] = [held, expected].map(|it| it.cloned().map(|it| (it,)));
-        InMemory::new(Holder::<T, VERIFIES> { held, expected }, Host::node())
+        InMemory::new(Holder::<T, VERIFIES> { held, expected }, Host::simulator())
     };
     let (mut chunks, mut restored) =
         (machine(Some(state), None).snapshot(), machine(None, Some(state)));
