@@ -10,7 +10,7 @@ use library::{Application, At, Builder, Consistency, Handle, LogTime, MemoryMach
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Site, assert_contains, leader, read, wait_until, with_timeout, write};
-use crate::on_disk::vault::{Vault, Versioned, vault};
+use crate::on_disk::vault::{Vault, Versioned, calls, vault};
 
 /// A counter whose replies do not show its total. The fee is a setting of the program.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -206,6 +206,18 @@ async fn new_members_get_the_database_even_if_the_log_is_complete() {
     for node in &site.start_all(|_| vault()).await {
         assert_eq!(read(node).await, 9);
     }
+}
+
+#[tokio::test]
+async fn a_new_witness_needs_no_database() {
+    let mut site = Site::new(1);
+    vault_with_old_history(&site).await;
+    site.listed = 3;
+    let nodes = site.start_all(|node| if node == 2 { vault().witness() } else { vault() }).await;
+    assert_eq!(read(&nodes[1]).await, 9);
+    let has_entries = async || nodes[2].status().filter(|it| it.last.index.0 > 0).map(drop);
+    wait_until("entries at the witness", has_entries).await;
+    assert_eq!(calls(&site.data(2), "import"), 0);
 }
 
 #[tokio::test]

@@ -205,6 +205,18 @@ async fn a_field_of_any_type_may_be_deleted_once_it_holds_its_default() {
 }
 
 #[tokio::test]
+async fn going_back_from_a_deletion_needs_a_default_for_the_deleted_field() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct WithDefault {
+        #[serde(default)]
+        old: Mode,
+        new: u32,
+    }
+    load::<_, WithDefault>(New { new: 7 }).await.unwrap();
+    assert_contains(load::<_, Both<Mode, u32>>(New { new: 7 }).await.unwrap_err(), "missing field");
+}
+
+#[tokio::test]
 async fn a_hash_map_that_is_serialized_as_a_list_is_equal_on_all_nodes() {
     let cells = Pairs((0..20).map(|n| ((n, n), n)).collect());
     assert!(!differs::<_, (Pairs, Converted)>((cells, Converted((0..20).collect()))).await);
