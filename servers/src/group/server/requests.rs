@@ -1,12 +1,13 @@
 //! The life cycle of a request, which is a batch of operations. It arrives from a client or a peer,
 //! and is *dispatched*: passed to the local Raft state on the leader, or else forwarded to the
-//! leader. If it is refused or the leader changes, it may be dispatched again. `completion` replies
-//! to it and removes it.
+//! leader. If it is refused or the leader changes, it may be dispatched again. `deadlines` follows up
+//! on it if no answer comes, and `completion` replies to it and removes it.
 //!
 //! A follower can serve reads itself. It sends the leader one read-index request for a group of
 //! reads, and runs them once it has applied the log up to that index.
 
 mod completion;
+mod deadlines;
 
 use messages::{
     BatchOrigin, Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, Message,
@@ -20,12 +21,10 @@ use crate::group::api::{ANY_STALENESS_WITH_LEADER, Batch, NodeRefusal, Outcome, 
 use crate::group::apply::applier::{FinishedRequest, ReadTime};
 use crate::group::requests::forward::ReplyEffect;
 use crate::group::requests::pending::{
-    ForwardedCopy, Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
+    Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
 };
 use crate::group::requests::proposals::{raft_input, refused};
-use crate::group::requests::read_index::{
-    NEVER, local_read_deadline, may_request_read_index, may_run_here,
-};
+use crate::group::requests::read_index::{NEVER, local_read_deadline, may_run_here};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
@@ -416,34 +415,6 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Handles the requests whose timer has fired: times out expired ones that were not dispatched,
-    /// ends the backoff of others, and follows up on overdue forwarded requests and slow local
-    /// reads.
-    fn handle_request_deadlines(&mut self) {
-        for id in self.requests.pending.due(self.now) {
-            self.extend_timeout(id);
-            let expired = self.requests.pending[id].expires <= self.now;
-            match self.requests.pending[id].stage {
-                RequestStage::Unplaced { .. } if expired => self.time_out(id),
-                _ if expired => {} // `apply` may still answer it, and otherwise times it out
-                RequestStage::Unplaced { .. } => {
-                    self.requests.pending.set_stage(id, RequestStage::Unplaced { avoid: None })
-                }
-                RequestStage::Forwarded(_) if self.requests.pending[id].may_repeat() => {
-                    self.on_forward_overdue(id)
-                }
-                RequestStage::ReadAt(index, until) if until <= self.now => {
-                    self.on_late_read(id, index)
-                }
-                // The timer only fired so that the timeout could be extended.
-                RequestStage::Forwarded(_)
-                | RequestStage::ReadAt(..)
-                | RequestStage::Asked
-                | RequestStage::Appended(_) => {}
-            }
-        }
-    }
-
     /// Handles messages to `to` that the transport refused, and that were therefore definitely not
     /// sent. Forwarded requests are dispatched again, and replies are resent in smaller parts. If
     /// even an empty `AppendEntries` was refused, Raft is told that replication to `to` is blocked.
@@ -473,25 +444,6 @@ impl<M: StateMachine> Server<M> {
                 _ => {}
             }
         }
-    }
-
-    /// Handles a forwarded request whose reply is overdue. Polls the leader for the request's
-    /// status if possible, and otherwise requeues the request so that it is sent again.
-    fn on_forward_overdue(&mut self, id: RequestId) {
-        let replica = &self.raft.replica;
-        let is_of_term = |copy: ForwardedCopy| copy.term == replica.term();
-        if may_request_read_index(replica)
-            && matches!(self.requests.pending[id].stage, RequestStage::Forwarded(copy) if is_of_term(copy))
-            && let Some((leader, poll)) = self.requests.forwarded.poll(
-                &mut self.requests.pending,
-                id,
-                replica.directory_generation(),
-                self.now,
-            )
-        {
-            return self.send(leader, Content::Forward(poll));
-        }
-        self.requeue(id);
     }
 
     /// Stops waiting for the current attempt of a request, and queues it to be dispatched again.
