@@ -48,6 +48,9 @@ static PREFERS_SECRET: OnceLock<()> = OnceLock::new();
 /// Set by [`require_secret`].
 static NEEDS_SECRET: OnceLock<()> = OnceLock::new();
 
+/// Set once a node has accepted the secret from this host's settings.
+static HAS_PROVED_SECRET: OnceLock<()> = OnceLock::new();
+
 /// Set by [`prefer_password`].
 static PREFERS_PASSWORD: OnceLock<()> = OnceLock::new();
 
@@ -205,6 +208,21 @@ fn logins() -> Vec<Vec<Vec<u8>>> {
     logins
 }
 
+/// A user's name, unless it is `default`, and a password.
+pub type NameAndPassword = (Option<Vec<u8>>, Vec<u8>);
+
+/// Returns what a new connection tries to log in with after [`prefer_secret`], or `None` if this
+/// process has the cluster's secret, and so depends on no user.
+pub fn passwords() -> Option<Vec<NameAndPassword>> {
+    let has_secret = settings().connector.get().is_some_and(Connector::has_secret);
+    let split = |mut words: Vec<Vec<u8>>| {
+        let password = words.pop()?;
+        Some((words.into_iter().nth(1), password))
+    };
+    (!has_secret && HAS_PROVED_SECRET.get().is_none())
+        .then(|| logins().into_iter().filter_map(split).collect())
+}
+
 /// Returns a function that sets up TLS on a socket, if there is a connector. Without one, it fails
 /// if TLS is required.
 pub(crate) fn encrypt(
@@ -331,6 +349,7 @@ impl Client {
     /// overrides it. A password in the environment usually does not, since it may be left over from
     /// before `default` was disabled.
     fn log_in_after_secret(mut self, settings: &LoginSettings) -> io::Result<Client> {
+        HAS_PROVED_SECRET.get_or_init(|| ());
         if PREFERS_SECRET.get().is_some() {
             return self.probe(&["PING"]).map(|_| self);
         }

@@ -51,7 +51,7 @@ use commands::{Kind, SessionCommand};
 pub use listener::on_memory_sample;
 pub use listener::serve;
 pub use server::RedisServer;
-pub use server::access::Access;
+pub use server::access::{Access, hash_password};
 pub use server::memory_pressure::MemorySample;
 pub use server::settings::{Member, Settings};
 pub use server::shared_parameters::ProcessHooks;

@@ -306,6 +306,11 @@ impl RedisServer {
             .for_each(|shared_hub| shared_hub.with_hub(|hub| hub.remove_client(client)));
     }
 
+    /// Encodes the users as this node knows them, unless they were never changed or are unknown.
+    pub fn export_users(&self) -> Option<Vec<u8>> {
+        self.access_control.mirror.export()
+    }
+
     /// Returns whether the user `default` has a password, or is off.
     pub fn is_locked_by_users(&self) -> bool {
         self.access_control.is_locked_by_users()

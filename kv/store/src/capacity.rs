@@ -241,6 +241,13 @@ impl Capacity {
         self.hosts.iter().map(|(node, host)| (*node, *host)).min_by_key(|(_, host)| host.memory)
     }
 
+    /// Returns how many bytes of data a new node must be able to hold: the `used` bytes, but at most
+    /// nine tenths of what the smallest voter can, since hosts of one kind differ a little. It is
+    /// `None` until a voter reports its memory.
+    pub fn needed_by_new_node(&self, used: u64) -> Option<u64> {
+        self.smallest_voter().map(|(_, host)| (host.safe_limit() / 10 * 9).min(used))
+    }
+
     /// Returns the limit that an operator has set explicitly, in bytes.
     pub fn explicit_limit(&self) -> Option<u64> {
         self.setting.bytes.filter(|bytes| *bytes > 0)

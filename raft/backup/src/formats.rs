@@ -8,6 +8,7 @@ pub mod digest;
 pub(crate) mod full_backups;
 pub(crate) mod head;
 pub(crate) mod header;
+pub mod partial_copy;
 pub(crate) mod partial_imports;
 pub(crate) mod pieces;
 pub mod timeline;

@@ -1,6 +1,7 @@
 //! Reads backups, archives, the data directories of stopped nodes and the files of Redis, and turns
 //! them into a new cluster, or imports them into a running one.
 
+pub mod archive_end;
 pub mod archive_reader;
 mod archive_replay;
 pub mod archive_verification;

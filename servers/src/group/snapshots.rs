@@ -32,7 +32,7 @@ use crate::storage::{Damage, Job};
 pub(crate) use self::chunks::{Part, TaggedChunks, next_database_chunk, witness_file};
 pub use self::chunks::{
     ReplicatedState, all_chunks, file, machine_chunks, of_machine, restore, restore_with,
-    version_in,
+    tag_for_machine, version_in,
 };
 use self::exports::Exports;
 use self::failure_backpressure::WriteRateLimit;

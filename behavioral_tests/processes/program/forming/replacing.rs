@@ -1,6 +1,7 @@
 //! `raft restore --cluster`, `raft recover` and `--supersede`, as `docs/disasters.md` promises.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 
 use client::{Client, Reply};
 
@@ -21,6 +22,29 @@ impl Site {
         let mut process = self.start(node, &[("RAFT_CLUSTER_ID", cluster)]);
         logs(&mut process, "is empty, and this node waits");
         process
+    }
+
+    /// Waits until a node accepts exactly these of the logins that the tests use.
+    fn await_logins(&self, node: usize, expected: &[&str]) {
+        let works = |login: &&str| {
+            let words = Vec::from_iter(["AUTH"].into_iter().chain(login.split(' ')));
+            let reply = Client::connect(&self.address(node), TIMEOUT).map(|mut it| it.call(&words));
+            matches!(reply, Ok(Ok(Reply::Status(_))))
+        };
+        await_some(&format!("only {expected:?} log in"), || {
+            let found = ["hush", "current", "fired pw"].into_iter().filter(works);
+            found.eq(expected.iter().copied()).then_some(())
+        });
+    }
+
+    /// Starts an archiver, and waits until node `a` has saved a report with its range.
+    fn start_archiver(&self) -> Process {
+        let archiver = Process::start(&mut self.raft(0, &["archive", "place"]));
+        await_some("the report is saved", || {
+            let report = fs::read_to_string(self.data(0).join("last-archive.json")).ok()?;
+            report.contains("\"restorable_us\":[").then_some(())
+        });
+        archiver
     }
 }
 
@@ -53,6 +77,187 @@ fn one_command_restores_a_cluster_that_serves() {
         assert_eq!(site.uploads(node), 0);
     }
     logs(&mut nodes[0], "outcome=done command=raft.takeover \"PREPARE\"");
+}
+
+#[test]
+fn a_restore_keeps_the_current_users_unless_told_otherwise() {
+    let site = Site::new();
+    let ([a, b, c], cluster) = site.bootstrap();
+    site.ok(0, "cli acl setuser fired on >pw ~* +@all");
+    site.ok(0, "backup monday.raft");
+    site.ok(0, "cli acl deluser fired");
+    site.ok(0, "cli acl setuser default resetpass >current");
+    site.await_logins(0, &["current"]);
+
+    // Only a restarted node without a leader knows the users.
+    drop((a, b, c));
+    let _nodes =
+        [site.start(0, &[]), site.start_emptied(1, &cluster), site.start_emptied(2, &cluster)];
+    let plan = site.awaits(1, &["restore", "monday.raft", "--cluster", "--plan"], |_| true);
+    site.ok(1, "restore monday.raft --cluster --yes");
+    site.await_logins(1, &["current"]);
+    assert!(plan.contains("users and passwords stay as they are now"), "{plan}");
+
+    site.ok(1, "restore monday.raft --cluster --yes --with-users");
+    site.await_logins(1, &["hush", "fired pw"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn new_hosts_get_the_users_of_the_source_unless_those_lock_the_operator_out() {
+    let site = Site { listed: 1, ..Site::new() };
+    let start = || {
+        let node = site.start(0, &[]);
+        site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
+        node
+    };
+    let without_secret = |options: &str| {
+        let line = format!("restore --cluster --yes --at {} {options}", site.address(0));
+        site.bare(&line).env("RAFT_PASSWORD", "hush").output().expect("it runs")
+    };
+    let node = start();
+    site.ok(0, "cli acl setuser fired on >pw ~* +@all");
+    site.ok(0, "backup monday.raft");
+    site.ok(0, "cli acl setuser default resetpass >current");
+    site.ok(0, "backup tuesday.raft");
+    drop(node);
+    site.empty(0);
+
+    let _node = start();
+    failed(&without_secret("tuesday.raft"), 1, "would refuse this command's login");
+    site.ok(0, "restore tuesday.raft --cluster --plan");
+    done(&without_secret("monday.raft"));
+    site.await_logins(0, &["hush", "fired pw"]);
+    failed(&without_secret("tuesday.raft --with-users"), 1, "the nodes have switched");
+    site.await_logins(0, &["current", "fired pw"]);
+}
+
+#[test]
+fn a_partial_copy_does_not_pass_for_a_backup() {
+    let site = Site { listed: 1, has_password: false, ..Site::new() };
+    let node = site.start(0, &[]);
+    site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
+    site.ok(0, "cli acl setuser default >current");
+    site.ok(0, "backup full.raft");
+    site.ok(0, "backup taken.raft --keys k*");
+    site.ok(0, "restore full.raft --keys k* --save selected.raft");
+    site.ok(0, "restore selected.raft --save copied.raft");
+    let mark = "a partial copy, with each key that matches \"k*\", and no users";
+    for file in ["taken.raft", "selected.raft", "copied.raft"] {
+        failed(&site.run(0, &["restore", file, "--cluster", "--yes"]), 2, mark);
+        failed(&site.run(0, &["restore", file, "--drill"]), 65, mark);
+        assert!(site.ok(0, &format!("inspect {file}")).contains(mark));
+    }
+    let with_users = ["restore", "taken.raft", "--cluster", "--keys", "*", "--with-users"];
+    failed(&site.run(0, &with_users), 2, "needs a source that includes the users");
+
+    site.ok(0, "restore taken.raft --cluster --yes --keys *");
+    site.await_key(0);
+    site.await_logins(0, &["current"]);
+    drop(node);
+    failed(&site.run(0, &["restore", "taken.raft", "--yes"]), 2, mark);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_refuses_nodes_that_are_too_small_for_the_data() {
+    let site = Site { listed: 1, ..Site::new() };
+    let start = |memory| {
+        let node = site.start(0, &[("RAFT_MEMORY", memory), ("RAFT_MAXMEMORY", "100MiB")]);
+        site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
+        node
+    };
+    let fill = |file: &str| {
+        (0..30).for_each(|key| drop(site.ok(0, &format!("cli setrange {key} 1000000 x"))));
+        site.ok(0, &format!("backup {file}"));
+    };
+    let large = start("1GiB");
+    fill("large.raft");
+    drop(large);
+    site.empty(0);
+
+    let _small = start("160MiB");
+    let output = site.run(0, &["restore", "large.raft", "--cluster", "--yes"]);
+    failed(&output, 1, "the memory of node a allows only 24 MiB of data");
+    site.ok(0, "restore large.raft --cluster --plan --keys 1?");
+    // A node can take back what it has held, even if that is more than is safe.
+    fill("own.raft");
+    site.ok(0, "restore own.raft --cluster --plan");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_recovery_does_not_drop_what_the_archive_has() {
+    let site = Site::new();
+    let ([a, b, c], cluster) = site.bootstrap();
+    site.ok(0, "cli acl setuser fired on >pw ~* +@all");
+    let mut archiver = site.start_archiver();
+    site.await_logins(0, &["hush", "fired pw"]);
+    drop(a);
+    site.awaits(1, &["cli", "set", "later", "yes"], |_| true);
+    site.ok(1, "cli acl deluser fired");
+    archiver.signal(rustix::process::Signal::TERM);
+    assert_eq!(archiver.exit_code(), Some(0));
+    drop((b, c));
+    let newer = "has acknowledged writes up to entry";
+    let from = site.run(0, &["recover", "--from", "a", "--plan"]);
+    let _nodes =
+        [site.start(0, &[]), site.start_emptied(1, &cluster), site.start_emptied(2, &cluster)];
+    site.await_logins(0, &["hush", "fired pw"]);
+    let output = site.run(0, &["recover", "--yes"]);
+    failed(&output, 1, newer);
+    failed(&from, 1, newer);
+    let refusal = String::from_utf8_lossy(&output.stderr);
+    let (_, until) = refusal.split_once("add --until ").expect("advice");
+    site.ok(0, &format!("recover --plan --until {}", until.split('.').next().expect("a word")));
+
+    let [place, moved] = ["place", "moved"].map(|name| site.directory.path().join(name));
+    fs::rename(place, moved).expect("a directory");
+    failed(&site.run(0, &["recover", "--yes"]), 1, "cannot be read here");
+
+    // The archive also has newer users than the surviving node.
+    site.ok(0, "restore moved --cluster --yes");
+    site.awaits(1, &["cli", "get", "later"], |value| value == "yes\n");
+    site.await_logins(1, &["hush"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn emptied_nodes_expect_the_archiver_after_a_recovery_or_a_restore() {
+    let site = Site::new();
+    let ([a, b, c], cluster) = site.bootstrap();
+    drop(site.start_archiver());
+    let expects_archiver = || site.data(1).join("last-archive.json").exists();
+    drop((b, c));
+    let others = [1, 2].map(|node| site.start_emptied(node, &cluster));
+    site.ok(0, "recover --yes");
+    assert!(expects_archiver());
+
+    drop((a, others));
+    let _nodes = [0, 1, 2].map(|node| site.start_emptied(node, &cluster));
+    site.ok(0, "restore place --cluster --yes");
+    assert!(expects_archiver());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_recovery_names_damage_that_the_running_node_has_not_found() {
+    let site = Site::new();
+    let ([_a, b, c], cluster) = site.bootstrap();
+    for value in ["marked", "later", "last"] {
+        site.ok(0, &format!("cli set other {value}"));
+    }
+    drop((b, c));
+    let _emptied = [1, 2].map(|node| site.start_emptied(node, &cluster));
+    let files = fs::read_dir(site.data(0)).expect("a directory").flatten().map(|file| file.path());
+    for log in files.filter(|path| path.extension().is_some_and(|it| it == "log")) {
+        let bytes = fs::read(&log).expect("a file");
+        if let Some(offset) = bytes.windows(6).position(|word| word == b"marked") {
+            let file = fs::File::options().write(true).open(log).expect("a file");
+            file.write_all_at(b"X", offset as u64).expect("a write");
+        }
+    }
+    failed(&site.run(0, &["recover", "--yes"]), 65, "raft backup --allow-stale");
 }
 
 #[test]

@@ -22,7 +22,7 @@ impl Site {
     }
 
     /// Returns a command without the variables of a node.
-    fn bare(&self, line: &str) -> Command {
+    pub(super) fn bare(&self, line: &str) -> Command {
         let mut command = raft();
         command.args(line.split(' ')).envs(CALM).current_dir(self.directory.path());
         command

@@ -5,10 +5,18 @@ use anyhow::{Result, ensure};
 use crate::random_operator::commands::Outcome;
 use crate::random_operator::deployment::{Deployment, Host, HostId, Role};
 
+/// Returns the option with which a recovery goes on, if it has stopped because of the archive. That
+/// may have a write that was under way when the disks were lost.
+pub(super) fn until_to_ignore_archive(outcome: &Outcome) -> Option<String> {
+    let is_refused = !outcome.is_success() && outcome.text.contains("the archive ");
+    let entry = outcome.word_after("add --until ").filter(|_| is_refused)?;
+    Some(format!(" --until {entry}"))
+}
+
 impl Deployment<'_> {
     /// "Restore". The cluster serves, has lost its majority, or has lost all disks.
     pub(super) fn restore_cluster(&mut self) -> Result<()> {
-        let backup = self.choose_backup()?;
+        let mut backup = self.choose_backup()?;
         // A backup of an earlier cluster may record other roles, and the plan then shows those.
         let keeps_roles = backup.cluster == self.cluster;
         let mut loses_all = false;
@@ -35,6 +43,10 @@ impl Deployment<'_> {
             // The cluster that knew the site of these hosts may be forgotten.
             self.retire(&self.lost_hosts())?;
         }
+        if !loses_all {
+            // The users stay as they were, so the current password must work without any repair.
+            backup.password.clone_from(&self.credentials.password);
+        }
         self.finish_restore(&backup, &[])?;
         lost_archiver.map_or(Ok(()), |host| self.start_archiver(host))
     }
@@ -48,7 +60,10 @@ impl Deployment<'_> {
         let host = self.start_all_members()?;
         let line = format!("recover --yes{}", self.flags_without(&self.lost_hosts()));
         self.maybe_interrupt(host, &line, &self.members())?;
-        let outcome = self.persist(host, &line)?;
+        let mut outcome = self.persist(host, &line)?;
+        if let Some(until) = until_to_ignore_archive(&outcome) {
+            outcome = self.persist(host, &format!("{line}{until}"))?;
+        }
         let outcome = self.check_advice(outcome)?.success()?;
         self.await_new_cluster()?;
         self.check_printed_voters(&outcome)?;

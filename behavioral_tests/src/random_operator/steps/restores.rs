@@ -4,6 +4,7 @@ use anyhow::{Result, anyhow, ensure};
 use rand::seq::IndexedRandom;
 
 use super::Backup;
+use super::disasters::until_to_ignore_archive;
 use crate::random_operator::commands::Outcome;
 use crate::random_operator::deployment::{Deployment, Host, HostId, Role, Standing};
 
@@ -120,8 +121,12 @@ impl Deployment<'_> {
         let remaining = self.shuffled(self.members_where(|host| !host.is_empty));
         remaining.iter().try_for_each(|host| self.stop(*host))?;
         let from = remaining.iter().map(|host| format!("--from {}", self[*host].data().display()));
-        let (from, file) = (Vec::from_iter(from).join(" "), self.new_path("recovered.raft"));
-        self.insist(survivor, &format!("recover {from} --plan"))?;
+        let (mut from, file) = (Vec::from_iter(from).join(" "), self.new_path("recovered.raft"));
+        let plan = self.persist(survivor, &format!("recover {from} --plan"))?;
+        match until_to_ignore_archive(&plan) {
+            Some(until) => from += &until,
+            None => drop(plan.success()?),
+        }
         let backup = self.describe(file.clone(), self.application.ledger().at_least(confirmed));
         if self.uses_init() && self.chance(0.5) {
             self.replace_all_hosts()?;

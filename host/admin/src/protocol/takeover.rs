@@ -140,6 +140,7 @@ impl State {
             is_outdated: Some(details.supported_level) < level,
             clock_ahead: details.clock_us.checked_signed_diff(now.0).unwrap_or_default(),
             free: details.free_bytes,
+            capacity: details.uploads.as_ref().map(|uploads| uploads.capacity),
             size: details.size_bytes,
         })
     }

@@ -175,13 +175,18 @@ impl Admin {
         let report = report.filter(|it| it.cluster == cluster)?;
         let damage = archives.drills.damage_unknown_to(&report).cloned().collect();
         let was_outdated = archives.has_outdated_archiver();
+        // A node that restarts without a leader gets no reports, and shows the saved one.
+        let has_range = |it: &ArchiveStatus| it.restorable_us.is_some();
+        let known = archives.reports.get(&report.place);
+        let is_news = known.is_some_and(|(_, known)| has_range(known) != has_range(&report));
         archives.note(report, now);
         let has_changed = archives.has_outdated_archiver() != was_outdated;
         if has_changed {
             self.mailbox.set_outdated_archiver(!was_outdated);
         }
-        let must_save =
-            has_changed || archives.saved.is_none_or(|saved| now - saved >= SAVE_INTERVAL);
+        let must_save = has_changed
+            || is_news
+            || archives.saved.is_none_or(|saved| now - saved >= SAVE_INTERVAL);
         if must_save {
             archives.saved = Some(now);
         }

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::node::Admin;
 use crate::protocol::resp::Reply;
 use crate::protocol::standby;
+use crate::protocol::status::ClusterStatus;
 use crate::protocol::takeover::recorded::{ids, pair};
 use crate::protocol::takeover::transfer::{Transfer, Uploads};
 use crate::protocol::takeover::{Details, State, arguments};
@@ -140,7 +141,7 @@ impl Admin {
             settled: check.is_detached && status.durable == status.last.index,
             takeover_state: takeover_state.into(),
             details,
-            status: named,
+            status: ClusterStatus { archives: self.archives().all(), ..named },
         }
     }
 }

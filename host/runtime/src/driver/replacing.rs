@@ -4,6 +4,7 @@
 use std::io;
 use std::time::Duration;
 
+use admin::protocol::archives::ArchiveStatus;
 use admin::protocol::takeover::transfer::{Transfer, Uploads};
 use admin::protocol::takeover::{COMMAND, EmptyState, arguments};
 use admin::server::takeover::{Answer, Answering, Asked, Call};
@@ -67,6 +68,7 @@ impl<S: Service> Driver<S> {
         let uploads = self.service.check_upload().map(|_| Uploads {
             states: uploads::verified(&config.data),
             max_request: config.max_request,
+            capacity: self.settings.capacity,
         });
         let RequestTarget::Empty(ticket) = request_target else {
             let mut settings = Box::new(settings.clone());
@@ -108,6 +110,8 @@ impl<S: Service> Driver<S> {
             Transfer::Discard => uploads::discard(&data, takeover_state).map(|()| Vec::new()),
             Transfer::Files => serde_json::to_vec(&uploads::node_files(&data)).map_err(Into::into),
             Transfer::Read { name, offset } => uploads::read(&data, &name, offset),
+            // The server of a running node answers this itself, so this node is empty.
+            Transfer::Users => Ok(Vec::new()),
         };
         reply(to, result);
     }
@@ -135,6 +139,7 @@ impl<S: Service> Driver<S> {
             Some(upload) => Ok(uploads::path(&data, upload.state)),
             None => takeover::source(&data, old),
         };
+        let archive = plan.as_ref().and_then(|plan| plan.upload.as_ref()?.archive.clone());
         let read = source.and_then(|it| self.service.inherit(&self.settings, &it, plan));
         let restore = read.map_err(|failure| takeover::with_advice(&failure, &data))?;
         self.bootstrap_port = None;
@@ -146,6 +151,11 @@ impl<S: Service> Driver<S> {
                 quarantine.display()
             ),
             None => log::info!("this node is a first member of cluster {cluster:016x}"),
+        }
+        if let Some(place) = archive.filter(|_| ArchiveStatus::stored_in(&data).is_none())
+            && let Err(error) = ArchiveStatus::expect_in(&data, &place)
+        {
+            log::warn!("this node will not warn if its archiver is not running: {error}");
         }
         Ok(restore(&mut self.take_disk()?, identity)?)
     }

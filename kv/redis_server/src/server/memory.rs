@@ -66,11 +66,10 @@ impl Memory {
         self.last_gauge.borrow().clone()
     }
 
-    /// Returns how many bytes of data a new member must be able to hold: the present data, but
-    /// at most nine tenths of what the smallest voter can, since hosts of one kind differ a little.
+    /// Returns how many bytes of data a new member must be able to hold.
     pub fn needed_capacity(&self) -> u64 {
         let Gauge { used, capacity, .. } = &*self.last_gauge.borrow();
-        capacity.smallest_voter().map_or(0, |(_, host)| (host.safe_limit() / 10 * 9).min(*used))
+        capacity.needed_by_new_node(*used).unwrap_or(0)
     }
 
     /// Keeps a batch's reads, except `TOUCH`, from affecting the eviction order, for `CLIENT

@@ -94,9 +94,9 @@ impl Store {
         }
     }
 
-    /// Removes all users and what is recorded about passwords, as in a new store.
-    pub fn remove_users(&mut self) {
-        self.set_users(Users::default());
+    /// Replaces all users and what is recorded about passwords, in a store that no node runs on.
+    pub fn replace_users(&mut self, users: Users) {
+        self.set_users(users);
     }
 
     /// Returns the selected database for modification.

@@ -21,6 +21,8 @@ pub struct SnapshotScan {
     sums: [u64; DATABASES as usize],
     /// Their share of the deep digest.
     deep: u64,
+    /// The memory that they used, in bytes.
+    memory: usize,
 }
 
 impl SnapshotScan {
@@ -43,6 +45,7 @@ impl SnapshotScan {
         for ((database, number), sum) in databases.zip(&mut self.sums) {
             let kept = except.and_then(|key| database.take(store.state.hasher, key));
             self.keys += database.pairs.len();
+            self.memory += database.memory();
             for digest in database.digests() {
                 *sum = sum.wrapping_add(digest);
                 self.deep = self.deep.wrapping_add(fold(digest, number));
@@ -52,6 +55,12 @@ impl SnapshotScan {
                 database.change(store.state.hasher, pair.key(), || Pair::clone(pair), |_, _| ());
             }
         }
+    }
+
+    /// Returns how many bytes of data a node must be able to hold to run the store with these keys.
+    pub fn needed_capacity(&self, store: &Store) -> u64 {
+        let used = (store.used_memory() + self.memory) as u64;
+        store.state.capacity.needed_by_new_node(used).unwrap_or(used)
     }
 
     /// Returns the digest that the store would have with these keys.

@@ -14,6 +14,9 @@ use crate::users::user::User;
 /// The name of the query for the users. Its argument is the version that the caller already has.
 const USERS_QUERY: &[u8] = b"raft.users";
 
+/// The version of the users that stand in for unknown ones. It is higher than any real version.
+const LOCKED_VERSION: u64 = u64::MAX;
+
 /// A handle to the newest users that a node knows of. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct UserMirror(Arc<MirrorState>);
@@ -53,6 +56,12 @@ impl UserMirror {
         Arc::clone(newer.unwrap_or(&known.committed))
     }
 
+    /// Encodes the users, unless they were never changed, or are only
+    /// [presumed to be locked](UserMirror::presume_locked).
+    pub fn export(&self) -> Option<Vec<u8>> {
+        Some(self.users()).filter(|users| users.version != LOCKED_VERSION)?.encode()
+    }
+
     /// Returns whether [`users`](UserMirror::users) depends on `ACL` commands that may never be
     /// committed.
     pub fn is_presumed(&self) -> bool {
@@ -86,7 +95,7 @@ impl UserMirror {
     /// Presumes that no user can log in, until the cluster has answered.
     pub fn presume_locked(&self) {
         let all = [(UserId::DEFAULT, Arc::new(User::new(DEFAULT_NAME)))].into();
-        self.presume(Arc::new(Users { version: u64::MAX, all, ..Users::default() }));
+        self.presume(Arc::new(Users { version: LOCKED_VERSION, all, ..Users::default() }));
     }
 
     pub(crate) fn publish(&self, users: Arc<Users>) {

@@ -47,12 +47,12 @@ impl Default for Users {
 
 impl Users {
     /// Returns whether nobody has ever changed a user, so that `default` may do everything.
-    pub(crate) fn are_initial(&self) -> bool {
+    pub fn are_initial(&self) -> bool {
         self.acl_version() == 0
     }
 
     /// Returns the number of changes by `ACL` commands.
-    pub(crate) fn acl_version(&self) -> u64 {
+    pub fn acl_version(&self) -> u64 {
         self.version.saturating_sub(self.reports)
     }
 
@@ -102,7 +102,8 @@ impl Users {
         Some(list(parts))
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Users> {
+    /// Decodes what [`UserMirror::export`](super::mirror::UserMirror::export) has returned.
+    pub fn decode(bytes: &[u8]) -> Option<Users> {
         let id = |bytes: &[u8]| Some(UserId(u32::from_le_bytes(bytes.try_into().ok()?)));
         let mut parts = Arguments::decode(bytes)?.strip_name(MARK)?;
         let version = u64::from_le_bytes(parts.next()?.try_into().ok()?);

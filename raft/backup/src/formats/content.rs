@@ -7,7 +7,7 @@ use std::path::Path;
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::units::rounded_size;
-use messages::{ClusterId, LogPosition, SnapshotMeta};
+use messages::{ClusterId, Level, LogPosition, SnapshotMeta};
 use migration::files;
 use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::{ReplicatedState, all_chunks, restore_with};
@@ -15,10 +15,12 @@ use servers::machine::{Chunks, StateMachine};
 use servers::storage::OpenError;
 use servers::storage::application::Application;
 use servers::storage::backup::{self, StandaloneFile};
-use store::Store;
 use store::snapshot_scan::SnapshotScan;
+use store::users::Users;
+use store::{Store, export};
 
 use super::chunk_copy::ChunkCopy;
+use super::partial_copy::PartialCopy;
 use crate::output::with_unchanged_note;
 use crate::ownership;
 use crate::selection::keys::Selection;
@@ -44,11 +46,14 @@ pub struct Content {
     pub replicated: ReplicatedState<Store>,
     /// The place to which that cluster was archived, if that is known.
     pub archive: Option<String>,
+    /// Set if only selected keys were kept.
+    pub partial: Option<PartialCopy>,
     /// A summary of the keys that were left in `file` instead of being loaded into the store.
     passed: SnapshotScan,
-    file: Option<StandaloneFile>,
+    /// The file with those keys, and the metadata that it had when it was verified.
+    file: Option<(StandaloneFile, SnapshotMeta)>,
     /// Replaces `file` once chunks are copied from it. It then stays open until the process exits.
-    copied: Option<&'static StandaloneFile>,
+    copied: Option<&'static (StandaloneFile, SnapshotMeta)>,
 }
 
 /// A backup, every byte of which has been verified.
@@ -173,8 +178,8 @@ impl Content {
         meta: SnapshotMeta,
         replicated: ReplicatedState<Store>,
     ) -> Content {
-        let (archive, passed, file, copied) = Default::default();
-        Content { cluster, meta, replicated, archive, passed, file, copied }
+        let (archive, partial, passed, file, copied) = Default::default();
+        Content { cluster, meta, replicated, archive, partial, passed, file, copied }
     }
 
     fn check(
@@ -183,13 +188,16 @@ impl Content {
         keys: KeyLocation,
         mut show: impl FnMut(u64),
     ) -> Result<Content, Failure> {
-        let (mut passed, mut size) = (SnapshotScan::default(), 0);
+        let (mut passed, mut partial, mut size) = (SnapshotScan::default(), None, 0);
         let mut replicated = (Store::new(), Sessions::default());
         let read = backup::read(&file).and_then(|mut reader| {
             restore_with(&mut reader, &mut replicated, |store, chunk| {
                 size += chunk.len() as u64;
                 show(size);
-                if keys == KeyLocation::InFile {
+                if let Some(mark) = PartialCopy::read(chunk) {
+                    partial = Some(mark);
+                    Ok(())
+                } else if keys == KeyLocation::InFile {
                     passed.restore(store, chunk)
                 } else {
                     store.restore(chunk)
@@ -202,11 +210,16 @@ impl Content {
                 if let Some(why) = half_loaded(&replicated.0) {
                     return Err(Failure::new(exit::DATA, format!("{name} is not a backup: {why}")));
                 }
-                let file = (keys == KeyLocation::InFile).then_some(file);
+                let file = (keys == KeyLocation::InFile).then(|| (file, meta.clone()));
                 if file.is_some() {
                     passed.finish(&mut replicated.0);
                 }
-                Ok(Content { cluster, meta, replicated, archive: None, passed, file, copied: None })
+                Ok(Content {
+                    partial,
+                    passed,
+                    file,
+                    ..Content::unchecked(cluster, meta, replicated)
+                })
             }
             Err(OpenError::Damaged(damage)) => {
                 let text = match &backup::beginning(&file, 512).unwrap_or_default()[..] {
@@ -229,9 +242,40 @@ impl Content {
             self.copied = Some(Box::leak(Box::new(file)));
         }
         match self.copied {
-            Some(file) => Box::new(ChunkCopy::new(held, file, &self.meta)),
+            Some((file, meta)) => Box::new(ChunkCopy::new(held, file, meta)),
             None => held,
         }
+    }
+
+    /// Like [`chunks`](Content::chunks), for a backup file, which records if it is a partial copy.
+    pub(crate) fn backup_chunks(&mut self) -> Box<dyn Chunks> {
+        let chunks = self.chunks();
+        match &self.partial {
+            Some(partial) => partial.prepend_to(chunks),
+            None => chunks,
+        }
+    }
+
+    /// Replaces the users by those of a cluster at `level`. The content is raised to that level,
+    /// since a lower one may not be able to express their rules.
+    pub fn replace_users(&mut self, users: Users, level: Level) {
+        let (store, sessions) = &mut self.replicated;
+        // A session's stored reply names its owner by an ID, which may now stand for another user.
+        let old = export::users(store);
+        let mut owners = old.sorted().into_iter().filter_map(|user| old.named(&user.name));
+        if owners.any(|(id, user)| users.get(id).is_some_and(|new| new.name != user.name)) {
+            *sessions = Sessions::default();
+        }
+        store.replace_users(users);
+        if level > self.meta.level {
+            self.meta.level = level;
+            store.raise_level(level);
+        }
+    }
+
+    /// Returns how many bytes of data a node must be able to hold to run this content.
+    pub fn needed_capacity(&self) -> u64 {
+        self.passed.needed_capacity(&self.replicated.0)
     }
 
     /// Keeps only the selected keys, which must be in the store. Sessions and the change feed are
@@ -242,8 +286,9 @@ impl Content {
         store.restart_feed(self.meta.wall / 1_000);
         *sessions = Sessions::default();
         if !selection.has_users {
-            store.remove_users();
+            store.replace_users(Users::default());
         }
+        self.partial = Some(PartialCopy::of(selection, self.partial.take()));
     }
 
     /// Returns the digest that running nodes with this state report for a deep check.

@@ -113,7 +113,7 @@ fn write(content: &mut Content, settings: &Settings, target: &Target) -> Result<
     progress.begin("writing the backup");
     let (cluster, meta) = (content.cluster, content.meta.clone());
     let written = match settings.format {
-        Format::Raft => backup::write(&mut out, cluster, &meta, content.chunks()).map(drop),
+        Format::Raft => backup::write(&mut out, cluster, &meta, content.backup_chunks()).map(drop),
         Format::Redis => dump::write(&content.replicated.0, &mut out).map(drop),
         Format::Rdb => {
             let mut parts =

@@ -13,7 +13,9 @@ use config::{Address, Transport};
 use console::exit::Failure;
 use console::logging;
 use console::progress::Progress;
+use messages::{ClusterId, SnapshotMeta};
 use servers::lifecycle::creation::Origin;
+use servers::machine::Chunks;
 use servers::storage::backup;
 
 use super::state::now;
@@ -32,7 +34,9 @@ pub fn save(
         None => Target::piped(temporary()?)?,
     };
     let (mut content, report) = read()?;
-    write(&mut content, target.file(), false).map_err(|error| target.failed(&error))?;
+    let chunks = content.backup_chunks();
+    write_chunks(target.file(), content.cluster, &content.meta, chunks)
+        .map_err(|error| target.failed(&error))?;
     std::mem::forget(content);
     target.finish()?;
     Ok(report)
@@ -64,14 +68,23 @@ pub fn create_cluster(
     Ok(cluster)
 }
 
-/// Writes a backup, and returns its size. With `supersedes`, the backup lists its own cluster as
+/// Writes a backup for a node, and returns its size. With `supersedes`, it lists its own cluster as
 /// superseded. No other backup does that, so it encodes `--supersede` in a staged restore.
 pub(crate) fn write(content: &mut Content, file: &File, supersedes: bool) -> io::Result<u64> {
-    let (mut out, mut progress) = (BufWriter::new(file), Progress::default());
-    progress.begin("writing the data");
     let (chunks, mut meta) = (content.chunks(), content.meta.clone());
     Arc::make_mut(&mut meta.roles).superseded.extend(supersedes.then_some(content.cluster));
-    let size = backup::write(&mut out, content.cluster, &meta, chunks)?;
+    write_chunks(file, content.cluster, &meta, chunks)
+}
+
+fn write_chunks(
+    file: &File,
+    cluster: ClusterId,
+    meta: &SnapshotMeta,
+    chunks: Box<dyn Chunks>,
+) -> io::Result<u64> {
+    let (mut out, mut progress) = (BufWriter::new(file), Progress::default());
+    progress.begin("writing the data");
+    let size = backup::write(&mut out, cluster, meta, chunks)?;
     out.flush().map(|()| size)
 }
 

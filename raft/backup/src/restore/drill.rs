@@ -148,6 +148,9 @@ impl Drill<'_> {
     }
 
     fn compare_backup(&mut self, file: &Place, mut content: Content) -> Result<(), Failure> {
+        if let Some(partial) = &content.partial {
+            return Err(data_error(format!("{file} is only {partial}")));
+        }
         let (index, recorded) = (content.meta.position.index, scheduled::recorded_digest(file)?);
         if recorded.is_some_and(|it| (it.index, it.digest) != (index.0, content.deep_digest())) {
             return Err(data_error(format!(

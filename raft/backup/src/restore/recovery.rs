@@ -109,6 +109,16 @@ impl SurvivingNode<'_> {
         self.is_suspect || self.is_disputed
     }
 
+    /// Returns the last entry that a recovery from it keeps.
+    pub(super) fn kept(&self) -> LogPosition {
+        self.until.unwrap_or(self.last)
+    }
+
+    /// Returns whether its log or superblock is damaged.
+    pub fn is_damaged(&self) -> bool {
+        self.damage.is_some()
+    }
+
     /// Returns the place to which its cluster was archived, if it was.
     pub fn archive(&self) -> Option<String> {
         ArchiveStatus::stored_in(self.directory).map(|report| report.place)

@@ -12,6 +12,7 @@ use super::state::{State, now};
 use super::survey::Survey;
 use super::{data_directory, recovery};
 use crate::formats::content::{CheckedBackup, Content, KeyLocation};
+use crate::formats::partial_copy::PartialCopy;
 use crate::output::{count_with_noun, with_unchanged_note};
 use crate::selection::keys::Selection;
 use crate::selection::until::Until;
@@ -107,6 +108,8 @@ pub fn select(
             error.downcast().map_or_else(|it| it, |it| with_unchanged_note(it).into())
         }),
         Source::Raft(mut state) => {
+            let partial = state.content.partial.as_ref();
+            state.notes.extend(partial.map(|partial| format!("{} is {partial}", state.name)));
             if let Some(selection) = keys {
                 state.content.keep_only(selection);
                 state.notes.extend(selection.note());
@@ -163,7 +166,9 @@ fn state_from_redis(
         fences: Vec::new(),
         roles: Default::default(),
     };
-    let content = Content::complete(ClusterId(0), meta, (store, Sessions::default()), &name, None)?;
+    let replicated = (store, Sessions::default());
+    let mut content = Content::complete(ClusterId(0), meta, replicated, &name, None)?;
+    content.partial = keys.map(|selection| PartialCopy::of(selection, None));
     Ok((
         State::new(content, name, Vec::new()),
         format!("{described}\n{summary}").trim_end().to_owned(),

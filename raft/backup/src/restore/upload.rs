@@ -24,6 +24,8 @@ pub fn prepare(mut content: Content) -> Result<(File, Source), Failure> {
     let source = Source {
         state: state_hash(&content),
         size,
+        needed_capacity: content.needed_capacity(),
+        archive: content.archive.clone(),
         cluster: content.cluster,
         last: content.meta.position,
         sites: content.meta.roles.hosts_by_site(&content.meta.membership),

@@ -130,6 +130,11 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         let (content, name) = CheckedBackup::open(&options.folder, KeyLocation::InFile)?;
         let (cluster, described) = (content.cluster().0, content.describe());
         print::line(format_args!("{name}: backup of cluster {cluster:016x}, {described}"))?;
+        if let CheckedBackup::Store(content) = &content
+            && let Some(partial) = &content.partial
+        {
+            print::line(format_args!("it is {partial}"))?;
+        }
         return Ok(print::line(INTACT_MESSAGE)?);
     }
     let disk = DirectoryDisk::open_read_only(&options.folder)?;

@@ -2,7 +2,8 @@
 //! among its running nodes, or from the data directories of stopped nodes. Must never create a node
 //! that could join the old cluster.
 
-use backup::restore::recovery;
+use admin::protocol::archives::ArchiveStatus;
+use backup::restore::{archive_end, recovery};
 use backup::selection::until::Until;
 use console::exit::{self, Failure};
 use console::print;
@@ -27,6 +28,12 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     print::text(survivors.iter().map(recovery::describe).collect::<String>())?;
     let survivors = recovery::attach_witnesses(survivors, &mut print::line)?;
     let chosen = recovery::choose(&survivors, options.until, &mut print::line)?;
+    let reports = survivors.iter().filter_map(|node| ArchiveStatus::stored_in(node.directory));
+    // The directories may have been copied to a host without access to the archive, and they are
+    // left as they are.
+    for unread in archive_end::compare(chosen, &Vec::from_iter(reports), options.until)? {
+        print::line(format_args!("warning: {unread}"))?;
+    }
     if options.change.plan {
         return Ok(print::line("nothing was changed")?);
     }

@@ -21,7 +21,7 @@ use console::exit::{self, Failure};
 use console::{logging, print, text};
 
 use super::init;
-use super::takeover::{self, Replacement};
+use super::takeover::{self, Restored};
 use crate::node::{listen, protection};
 use crate::options::{self, Change};
 
@@ -29,6 +29,10 @@ use crate::options::{self, Change};
 pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     if options.at.is_some() && !options.cluster {
         let text = "--at needs --cluster or --drill; see raft restore --help";
+        return Err(Failure::new(exit::USAGE, text).into());
+    }
+    if options.with_users && !options.cluster && partial::selection(&options).is_none() {
+        let text = "--with-users needs --cluster, --keys or --db; see raft restore --help";
         return Err(Failure::new(exit::USAGE, text).into());
     }
     Until::announce(options.until, options.save.as_ref().is_some_and(|path| path == "-"))?;
@@ -50,17 +54,14 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     refuse_protection("restore", &options.protection)?;
     if options.cluster {
         let change = Change { at: options.at.clone(), plan: options.plan, yes: options.yes };
-        return takeover::restore(&change, &options.without, |listed| {
-            let (content, done) = read(open(file)?, &options)?;
+        return takeover::restore(&change, &options.without, &|listed| {
+            let source = open(file)?;
+            partial::require_selection(&source, &options)?;
+            let (content, done) = read(source, &options)?;
             print::line(done.replacen("restored", "read", 1))?;
             partial::warning(&options, "the cluster").map(print::line).transpose()?;
             let old = old_cluster::find(&content, &options, listed.iter().cloned(), None)?;
-            let mut replacement = Replacement::of(content)?;
-            if let Some(old) = old {
-                (replacement.source.supersedes, replacement.source.old_hosts) =
-                    (old.clusters, old.hosts);
-            }
-            Ok(replacement)
+            Ok(Restored { content, has_wanted_users: options.asks_for_users(), old })
         });
     }
     if let Some(path) = &options.save {
@@ -78,10 +79,14 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         let next = node.stage(None, options.supersede)?;
         return Ok(print::line(format_args!("prepared the witness, which needs no data\n{next}"))?);
     }
-    if is_data_directory(&data) {
+    let has_data = is_data_directory(&data);
+    if has_data {
         partial::confirm(&options, &data.display().to_string())?;
     }
     let source = open(file)?;
+    if has_data {
+        partial::require_selection(&source, &options)?;
+    }
     if matches!(source, Source::Redis(_)) && node.members.len() > 1 {
         let text = "each member would read a Redis file at a different time, and end up with \
              different data: convert it once with --save FILE and restore that, or use raft import";
@@ -91,6 +96,10 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     let (voters, listed) = (node.describe_voters(&content.meta), node.members.iter());
     let listed = listed.map(|member| member.client.clone());
     let mut done = format!("{done}\n{voters}");
+    if has_data {
+        done += "\nusers and passwords go back to those of the source, even if they were revoked \
+             since. A restore with --cluster keeps the current ones";
+    }
     if let Some(old) = old_cluster::find(&content, &options, listed, node.cluster)? {
         old.record_in(&mut content);
         done.extend(old.notes.iter().map(|note| format!("\n{}", text::plain(note))));

@@ -7,6 +7,7 @@ mod hosts;
 mod prompt;
 mod replacement;
 mod transfer;
+mod users;
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -24,7 +25,8 @@ use servers::lifecycle::takeover::{Plan, Request};
 
 use self::hosts::Hosts;
 use self::prompt::Consent;
-pub(super) use self::replacement::Replacement;
+use self::replacement::Replacement;
+pub(super) use self::replacement::Restored;
 use super::member;
 use crate::options::{Change, Takeover};
 
@@ -43,6 +45,12 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 const NO_PROGRESS: &str = "the nodes are making no progress";
 
+const LOCKED_OUT: &str = "the nodes have switched to the restored data, whose users refuse this \
+    command's login. Log in with a password from the source, and check the result with `raft status`";
+
+/// Reads the source of a restore, given the addresses of the nodes.
+type ReadSource<'a> = &'a dyn Fn(&[String]) -> anyhow::Result<Restored>;
+
 /// Runs the subcommand.
 pub fn takeover(options: Takeover) -> anyhow::Result<()> {
     let goal = match options {
@@ -56,16 +64,10 @@ pub fn takeover(options: Takeover) -> anyhow::Result<()> {
     run.run_until_done(hosts)
 }
 
-/// Runs `raft restore --cluster`. The source is read only after the nodes have been found.
-pub(super) fn restore(
-    change: &Change,
-    without: &[String],
-    read: impl FnOnce(&[String]) -> anyhow::Result<Replacement>,
-) -> anyhow::Result<()> {
-    let (mut run, _) = TakeoverRun::begin(Goal::Restore, change, without)?;
-    run.set_replacement(read(&run.addresses)?);
-    let hosts = Hosts::at(&run.addresses);
-    run.run_until_done(hosts)
+/// Runs `raft restore --cluster`. The source is read only once all nodes answer.
+pub(super) fn restore(change: &Change, without: &[String], read: ReadSource) -> anyhow::Result<()> {
+    let (run, hosts) = TakeoverRun::begin(Goal::Restore, change, without)?;
+    TakeoverRun { read_source: Some(read), ..run }.run_until_done(hosts)
 }
 
 /// Runs `raft recover` on the running nodes.
@@ -117,6 +119,8 @@ struct TakeoverRun<'a> {
     replacement: Option<Replacement>,
     /// The end of the log that a recovery keeps.
     until: Option<Until>,
+    /// Set for a restore.
+    read_source: Option<ReadSource<'a>>,
 }
 
 impl<'a> TakeoverRun<'a> {
@@ -140,14 +144,21 @@ impl<'a> TakeoverRun<'a> {
             begun: Instant::now(),
             replacement: None,
             until: None,
+            read_source: None,
         };
         Ok((run, hosts))
     }
 
-    fn set_replacement(&mut self, replacement: Replacement) {
+    /// Carries out [`Step::Read`].
+    fn read(&mut self, names: &[String], hosts: &Hosts) -> anyhow::Result<()> {
+        let replacement = match self.read_source {
+            Some(read) => Replacement::from_restored(read(&self.addresses)?, names, hosts)?,
+            None => Replacement::from_survivors(names, hosts, self.until)?,
+        };
         self.timeout += Duration::from_secs(replacement.source.size / MIN_COPY_RATE);
         self.command.set_source(replacement.source.clone());
         self.replacement = Some(replacement);
+        Ok(())
     }
 
     fn run_until_done(mut self, hosts: Hosts) -> anyhow::Result<()> {
@@ -195,7 +206,7 @@ impl<'a> TakeoverRun<'a> {
                 Step::Blocked(why) => (why, REFUSAL_TIMEOUT),
                 Step::Wait(event) => (format!("still waiting until {event}"), self.timeout),
                 Step::Read(names) => {
-                    self.set_replacement(Replacement::from_survivors(&names, &hosts, self.until)?);
+                    self.read(&names, &hosts)?;
                     (advanced, reported) = (Instant::now(), Instant::now());
                     (NO_PROGRESS.to_owned(), self.timeout)
                 }
@@ -214,7 +225,13 @@ impl<'a> TakeoverRun<'a> {
                     if self.consents.len() > agreed {
                         (advanced, reported) = (Instant::now(), Instant::now());
                     }
+                    let users = self.replacement.as_ref().and_then(|it| it.users.as_ref());
+                    let is_last = users.is_some_and(|users| users.locks_out)
+                        && orders.iter().any(|(_, it)| matches!(it, Request::Enter { .. }));
                     match send(orders, &hosts) {
+                        Ok(()) if is_last => {
+                            return Err(Failure::new(exit::FAILED, LOCKED_OUT).into());
+                        }
                         Ok(()) => (NO_PROGRESS.to_owned(), self.timeout),
                         Err(why) => (why, REFUSAL_TIMEOUT),
                     }

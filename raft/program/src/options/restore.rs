@@ -98,8 +98,9 @@ pub struct Restore {
     /// Includes only the keys in this database; may be given several times
     #[structopt(long, value_name = "NUMBER", number_of_values = 1, group = "selection", parse(try_from_str = client::url::database))]
     pub db: Vec<u8>,
-    /// With --keys or --db, also includes the users and their password hashes
-    #[structopt(long, requires = "selection")]
+    /// With --cluster, --keys or --db, also restores the users and their passwords, even revoked
+    /// ones
+    #[structopt(long)]
     pub with_users: bool,
     /// ACL file with the Redis users [default: users.acl next to FILE, if it exists]
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
@@ -111,6 +112,13 @@ pub struct Restore {
     pub transport: Option<Transport>,
     #[structopt(flatten)]
     pub protection: Protection,
+}
+
+impl Restore {
+    /// Returns whether the operator has asked for the source's users.
+    pub fn asks_for_users(&self) -> bool {
+        self.with_users || self.users.is_some()
+    }
 }
 
 fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {

@@ -118,7 +118,7 @@ pub fn file(
     meta: &SnapshotMeta,
     machine: impl Iterator<Item = Vec<u8>>,
 ) -> Vec<u8> {
-    encode(cluster, meta, machine.map(|chunk| [&[MACHINE], &chunk[..]].concat()))
+    encode(cluster, meta, machine.map(|chunk| tag_for_machine(&chunk)))
 }
 
 /// Returns the content of a witness's snapshot.
@@ -173,6 +173,11 @@ pub fn version_in<D: Source>(reader: &mut Reader<D>) -> Result<u32, OpenError> {
 /// Returns the content of a snapshot's chunk if it is one of the state machine.
 pub fn of_machine(chunk: &[u8]) -> Option<&[u8]> {
     chunk.strip_prefix(&[MACHINE])
+}
+
+/// Returns a state machine's chunk as it is in a snapshot.
+pub fn tag_for_machine(chunk: &[u8]) -> Vec<u8> {
+    [&[MACHINE], chunk].concat()
 }
 
 /// Like [`restore`], with a function that gives the state machine its chunks.

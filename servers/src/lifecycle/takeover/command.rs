@@ -51,6 +51,10 @@ pub struct Source {
     pub state: u64,
     /// The size of the state, in bytes.
     pub size: u64,
+    /// The [capacity](Host::capacity) that a node needs for the state, in bytes.
+    pub needed_capacity: u64,
+    /// The place to which its cluster was archived, if that is known.
+    pub archive: Option<String>,
     /// The cluster that the state comes from.
     pub cluster: ClusterId,
     /// The position of the last entry that the state includes.
@@ -121,6 +125,8 @@ pub struct Host {
     pub clock_ahead: i64,
     /// The free space on the node's disk, in bytes.
     pub free: Option<u64>,
+    /// The amount of data that fits into the node's memory, in bytes.
+    pub capacity: Option<u64>,
     /// The space that a copy of the node's data may need, in bytes.
     pub size: u64,
 }
@@ -179,7 +185,8 @@ impl Host {
 pub enum Step {
     /// Send these requests to the named nodes, in order, and stop at the first that fails.
     Order(Vec<(String, Request)>),
-    /// Replay the files of the named nodes, and [provide](Command::set_source) the result.
+    /// Read the state, and [provide](Command::set_source) it. A recovery replays the files of the
+    /// named nodes. A restore reads its source, and asks them for the current users.
     Read(Vec<String>),
     /// Send the state of this plan to the named nodes, which verify it.
     Upload(Box<Plan>, Vec<String>),
@@ -265,7 +272,7 @@ impl Command {
         self.planned
     }
 
-    /// Sets the state for a restore, or the result of [`Step::Read`].
+    /// Sets the result of [`Step::Read`].
     pub fn set_source(&mut self, source: Source) {
         self.source = Some(source);
     }

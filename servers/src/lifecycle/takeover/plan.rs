@@ -41,6 +41,8 @@ pub struct Upload {
     pub state: u64,
     /// Whether the state comes from the old cluster's newest log, rather than from a backup.
     pub is_recovery: bool,
+    /// The place to which the state's cluster was archived. The successor expects an archiver.
+    pub archive: Option<String>,
     /// The participants that do not vote. Those at the second site are standbys.
     pub learners: Vec<Contact>,
     /// The names of the voters that are witnesses.

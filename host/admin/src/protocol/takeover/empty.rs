@@ -54,6 +54,7 @@ impl EmptyState {
             is_settled: true,
             clock_ahead: self.clock_us.checked_signed_diff(now.0).unwrap_or_default(),
             free: self.free_bytes,
+            capacity: self.uploads.as_ref().map(|uploads| uploads.capacity),
             ..Host::default()
         }
     }

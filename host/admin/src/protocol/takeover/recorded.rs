@@ -123,6 +123,7 @@ pub(super) struct RecordedPlan {
 struct RecordedUpload {
     state: Id,
     recovery: bool,
+    archive: Option<String>,
     learners: Vec<RecordedMember>,
     witnesses: BTreeSet<String>,
     old_hosts: BTreeSet<String>,
@@ -147,6 +148,7 @@ impl From<Plan> for RecordedPlan {
         let upload = upload.map(|upload| RecordedUpload {
             state: Id(upload.state),
             recovery: upload.is_recovery,
+            archive: upload.archive,
             learners: upload.learners.into_iter().map(member).collect(),
             witnesses: upload.witnesses,
             old_hosts: upload.old_hosts,
@@ -169,6 +171,7 @@ impl From<RecordedPlan> for Plan {
         let upload = upload.map(|upload| Upload {
             state: upload.state.0,
             is_recovery: upload.recovery,
+            archive: upload.archive,
             learners: upload.learners.into_iter().map(member).collect(),
             witnesses: upload.witnesses,
             old_hosts: upload.old_hosts,

@@ -21,6 +21,8 @@ pub enum Transfer {
     Files,
     /// Return a part of one of those files. After its end, the part is empty.
     Read { name: String, offset: u64 },
+    /// Return the ACL users as the node knows them, or nothing if they were never changed.
+    Users,
 }
 
 /// What a node tells of its uploads.
@@ -30,6 +32,8 @@ pub struct Uploads {
     pub states: BTreeSet<u64>,
     /// The size of the largest request that it takes, in bytes.
     pub max_request: u64,
+    /// The amount of data that fits into its memory, in bytes.
+    pub capacity: u64,
 }
 
 impl Transfer {
@@ -44,6 +48,7 @@ impl Transfer {
             Transfer::Verify { state } => vec!["VERIFY".into(), hex(state)],
             Transfer::Discard => vec!["DISCARD".into()],
             Transfer::Files => vec!["FILES".into()],
+            Transfer::Users => vec!["USERS".into()],
             Transfer::Read { name, offset } => vec!["READ".into(), name.into(), decimal(offset)],
         }
     }
@@ -62,6 +67,7 @@ impl Transfer {
             (b"verify", [state]) => Transfer::Verify { state: hex(state)? },
             (b"discard", []) => Transfer::Discard,
             (b"files", []) => Transfer::Files,
+            (b"users", []) => Transfer::Users,
             (b"read", [name, offset]) => Transfer::Read {
                 name: str::from_utf8(name).ok()?.to_owned(),
                 offset: decimal(offset)?,

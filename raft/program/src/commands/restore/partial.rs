@@ -4,6 +4,7 @@
 use std::io::{self, IsTerminal};
 
 use backup::output::with_unchanged_note;
+use backup::restore::source::Source;
 use backup::selection::keys::Selection;
 use console::exit::{self, Failure};
 use console::print;
@@ -13,15 +14,28 @@ use crate::options;
 
 /// Returns the selection of keys to restore, or `None` for a full restore.
 pub fn selection(options: &options::Restore) -> Option<Selection<'_>> {
-    let has_users = options.with_users || options.users.is_some();
-    Selection::of(&options.keys, &options.db).map(|selection| selection.with_users(has_users))
+    Selection::of(&options.keys, &options.db).map(|it| it.with_users(options.asks_for_users()))
+}
+
+/// Fails if a partial copy would replace existing data without the options of a partial restore,
+/// since it may have been mistaken for a full backup.
+pub fn require_selection(source: &Source, options: &options::Restore) -> Result<(), Failure> {
+    let (Source::Raft(state), None) = (source, selection(options)) else { return Ok(()) };
+    let Some(partial) = &state.content.partial else { return Ok(()) };
+    let text = format!(
+        "{} is only {partial}. To add its keys, use raft import. To discard all other keys, add \
+         --keys '*'",
+        state.name
+    );
+    Err(with_unchanged_note(Failure::new(exit::USAGE, text)))
 }
 
 /// Returns a warning that a partial restore discards the existing data in `replaced`, or `None` for
 /// a full restore.
 pub fn warning(options: &options::Restore, replaced: &str) -> Option<String> {
     let selection = selection(options)?;
-    let users = if selection.has_users { "" } else { ", and all users and passwords" };
+    let keeps_users = selection.has_users || options.cluster;
+    let users = if keeps_users { "" } else { ", and all users and passwords" };
     Some(format!(
         "this restore replaces all data in {replaced}. It restores each key that {selection}, and \
          discards all other keys{users}. To keep them, use raft import instead"

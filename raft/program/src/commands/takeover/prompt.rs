@@ -119,6 +119,7 @@ fn explain_replacement(plan: &Plan, hosts: &Hosts, replacement: &Replacement) ->
             host.cluster.0
         ),
     });
+    lines.extend(replacement.users.as_ref().map(|users| users.text.to_owned()));
     lines.push(
         "keys whose TTL has passed since then expire. Each node keeps its old files in aside-N"
             .to_owned(),

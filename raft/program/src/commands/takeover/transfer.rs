@@ -17,6 +17,7 @@ use console::text;
 use console::units::rounded_size;
 use servers::lifecycle::takeover::command::Source;
 use servers::storage;
+use store::users::Users;
 
 use super::hosts::{Answer, Hosts};
 
@@ -89,6 +90,13 @@ pub fn discard(hosts: &Hosts) {
         let client = Client::connect(&node.address, Duration::from_secs(2));
         drop(client.and_then(|mut client| call(&mut client, Transfer::Discard)));
     }
+}
+
+/// Returns the users as a node knows them, unless they were never changed.
+pub fn users(node: &Answer) -> io::Result<Option<Users>> {
+    let bytes = call(&mut Client::connect(&node.address, TIMEOUT)?, Transfer::Users)?;
+    let decode = || Users::decode(&bytes).ok_or_else(|| io::Error::other("its reply is invalid"));
+    (!bytes.is_empty()).then(decode).transpose()
 }
 
 /// Copies a node's state and log into a new directory.

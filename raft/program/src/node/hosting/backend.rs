@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::protocol::takeover::transfer::Transfer;
 use admin::server::commands::{AdministeredNode, MembershipRestrictions};
 use admin::{Admin, Caller, Present, Reply};
 use config::limits::{self, Files};
@@ -196,7 +197,10 @@ impl Backend for NodeBackend {
     }
 
     async fn take_over(&self, arguments: &[&[u8]]) -> Reply {
-        self.admin.take_over(arguments).await
+        match Transfer::read(arguments) {
+            Some(Transfer::Users) => Reply::Bulk(self.server.export_users().unwrap_or_default()),
+            _ => self.admin.take_over(arguments).await,
+        }
     }
 
     async fn verify(&self) -> Result<VerifyOutcome, VerifyError> {

@@ -36,6 +36,9 @@ impl<'a> View<'a> {
             )));
         }
         let hosts = self.participants(&names, newest)?;
+        if !is_recovery && self.command.source.is_none() {
+            return Ok(Step::Read(nodes_with_users(&hosts, newest)));
+        }
         let source = match (&self.command.source, newest) {
             (Some(source), _) if !is_recovery => source,
             (Some(source), Some(it)) if source.read_at == Some((it.cluster, it.last)) => source,
@@ -227,6 +230,19 @@ impl<'a> View<'a> {
                 host.name()
             ));
         }
+        // A node that runs out of memory after the switch can neither serve nor go back.
+        let mut data_nodes = hosts.iter().filter(|host| host.kind.holds_data());
+        let too_small = data_nodes.find_map(|host| {
+            Some((host.name(), host.capacity.filter(|it| *it < source.needed_capacity)?))
+        });
+        if let Some((name, capacity)) = too_small {
+            return Err(format!(
+                "the memory of node {name} allows only {} MiB of data, and it needs room for {} \
+                 MiB. Give it more memory, or add --without {name}",
+                capacity >> 20,
+                source.needed_capacity.div_ceil(1 << 20)
+            ));
+        }
         // Each node needs space for the upload, and for the snapshot that is made from it.
         self.check_disks(lacking, 2 * source.size)?;
         self.check_clocks(hosts)
@@ -248,6 +264,7 @@ impl<'a> View<'a> {
         let upload = Upload {
             state: source.state,
             is_recovery: source.read_at.is_some(),
+            archive: source.archive.clone(),
             learners: roles.learners,
             witnesses: witnesses.map(|host| host.name().to_owned()).collect(),
             old_hosts: addresses.filter(|it| !it.is_empty()).filter(is_left_out).cloned().collect(),
@@ -282,6 +299,13 @@ impl<'a> View<'a> {
             Some(plan(self.command.planned)).filter(|it| Some(it.to) == self.command.planned);
         Ok(same.unwrap_or_else(|| plan(None)))
     }
+}
+
+/// Returns the nodes that can tell the users of the cluster that is replaced.
+fn nodes_with_users(hosts: &[&Host], newest: Option<&Host>) -> Vec<String> {
+    let is_current = |host: &Host| newest.is_some_and(|it| it.cluster == host.cluster);
+    let asked = hosts.iter().filter(|it| is_current(it) && it.has_log() && it.uploads.is_some());
+    asked.map(|host| host.name().to_owned()).collect()
 }
 
 /// Returns the nodes whose files are needed to replay the newest log. A witness has no state, and a

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use admin::protocol::takeover::{Recorded, arguments};
 use messages::LogPosition;
-use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Step};
+use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Source, Step};
 use servers::lifecycle::takeover::{Plan, Upload};
 
 use super::*;
@@ -80,6 +80,7 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
     let upload = Upload {
         state: u64::MAX,
         is_recovery: true,
+        archive: Some("s3:bucket".to_owned()),
         learners: plan.voters.clone(),
         witnesses: ["c".to_owned()].into(),
         old_hosts: ["a:1".to_owned()].into(),
@@ -152,4 +153,23 @@ fn a_recovery_waits_for_a_leader_that_has_just_lost_its_majority() {
             other => panic!("{other:?}"),
         }
     }
+}
+
+#[test]
+fn a_restore_asks_for_the_users_and_then_checks_the_memory_of_each_data_node() {
+    let mut hosts = standbys();
+    for host in &mut hosts {
+        (host.uploads, host.capacity) = (Some(BTreeSet::new()), Some(10 << 20));
+    }
+    let mut command = Command::new(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
+    assert_eq!(command.next(&hosts), Step::Read(vec!["b".to_owned(), "c".to_owned()]));
+    command.set_source(Source { needed_capacity: 10 << 20, ..Source::default() });
+    assert!(matches!(command.next(&hosts), Step::Upload(..)));
+    hosts[1].capacity = Some(9 << 20);
+    let step = command.next(&hosts);
+    let words = "node c allows only 9 MiB of data, and it needs room for 10";
+    assert!(matches!(&step, Step::Blocked(why) if why.contains(words)), "{step:?}");
+    hosts[1].kind = messages::NodeKind::Witness;
+    let step = command.next(&hosts);
+    assert!(!matches!(&step, Step::Blocked(why) if why.contains("memory")), "{step:?}");
 }

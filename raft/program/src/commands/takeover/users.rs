@@ -1,0 +1,110 @@
+//! Decides which ACL users a cluster has after `raft restore --cluster`. Unless the operator asks
+//! for the source's users, it must never bring back a login that a running node knows to be
+//! revoked, nor lock the operator out.
+
+use backup::formats::content::Content;
+use backup::output::with_unchanged_note;
+use client::login;
+use console::exit::{self, Failure};
+use console::text;
+use messages::{ClusterId, Level};
+use redis_server::hash_password;
+use store::export;
+use store::users::{DEFAULT_NAME, UserId, Users};
+
+use super::hosts::Hosts;
+use super::transfer;
+
+/// What a restore does to the users.
+pub struct Outcome {
+    /// The line for the plan.
+    pub text: &'static str,
+    /// Whether the new cluster refuses this command's login.
+    pub locks_out: bool,
+}
+
+/// The users of the running cluster.
+struct Current {
+    cluster: ClusterId,
+    level: Level,
+    users: Users,
+}
+
+/// Gives the content the users of the named nodes, unless `wants_source` is set, those were never
+/// changed, or the content's own are newer.
+pub fn choose(
+    content: &mut Content,
+    wants_source: bool,
+    names: &[String],
+    hosts: &Hosts,
+) -> Result<Outcome, Failure> {
+    let refusal = |code, text| with_unchanged_note(Failure::new(code, text));
+    let source = export::users(&content.replicated.0);
+    let is_of_redis = content.cluster == ClusterId(0);
+    let omits_users = content.partial.as_ref().map_or(is_of_redis, |partial| !partial.has_users);
+    if wants_source && omits_users && source.are_initial() {
+        return Err(refusal(exit::USAGE, "--with-users needs a source that includes the users"));
+    }
+    let current = if wants_source { None } else { fetch(names, hosts)? };
+    if let Some(current) = current.filter(|current| !has_newer_users(content, current)) {
+        content.replace_users(current.users, current.level);
+        let text = "users and passwords stay as they are now; --with-users restores the source's";
+        return Ok(Outcome { text, locks_out: false });
+    }
+    let locks_out = !source.are_initial() && !accepts_login(source);
+    if locks_out && !wants_source {
+        let text = "the users of the source would refuse this command's login. Use the cluster's \
+             secret, or a password that both accept. To restore them anyway, add --with-users";
+        return Err(refusal(exit::FAILED, text));
+    }
+    let text = match source.are_initial() {
+        true => "the new cluster has no ACL users, and no password except client.password",
+        false => "users and passwords are those of the source, even if they were revoked since",
+    };
+    Ok(Outcome { text, locks_out })
+}
+
+/// Returns the newest users that any of these nodes of one cluster knows, unless they were never
+/// changed. A cluster that new hosts have just bootstrapped has none that are worth keeping.
+fn fetch(names: &[String], hosts: &Hosts) -> Result<Option<Current>, Failure> {
+    let (mut facts, mut all) = (hosts.facts(), Vec::new());
+    facts.retain(|host| names.iter().any(|name| name == host.name()));
+    let nodes = names.iter().filter_map(|name| hosts.named(name));
+    let level = nodes.clone().filter_map(|node| node.state()?.status.level).max();
+    for node in nodes {
+        all.extend(transfer::users(node).map_err(|error| {
+            let text = format!("cannot read the users of node {}: {error}", node.name());
+            with_unchanged_note(Failure::new(exit::UNAVAILABLE, text::plain(&text)))
+        })?);
+    }
+    let newest = all.into_iter().filter(|it| !it.are_initial()).max_by_key(Users::acl_version);
+    let level = level.map_or(Level::FIRST, Level);
+    Ok(newest.zip(facts.first()).map(|(users, it)| Current { cluster: it.cluster, level, users }))
+}
+
+/// Returns whether the content has seen changes to the users that the nodes have missed, as an
+/// archive has if only an outdated node survives.
+fn has_newer_users(content: &Content, current: &Current) -> bool {
+    let source = export::users(&content.replicated.0);
+    match content.cluster == current.cluster {
+        true => source.acl_version() > current.users.acl_version(),
+        false => !source.are_initial() && content.meta.roles.superseded.contains(&current.cluster),
+    }
+}
+
+/// Returns whether this process could still log in with these users. The password with which it
+/// logs in as `default` may be the nodes' own.
+fn accepts_login(users: &Users) -> bool {
+    let Some(logins) = login::passwords() else { return true };
+    if logins.is_empty() {
+        return users.get(UserId::ANONYMOUS).is_some() && !users.node_passwords().is_required;
+    }
+    logins.iter().any(|(name, password)| {
+        let name = name.as_deref().unwrap_or(DEFAULT_NAME);
+        let may_be_own = name == DEFAULT_NAME && !users.node_passwords().are_revoked;
+        users.named(name).is_some_and(|(_, user)| {
+            let is_known = user.passwords.contains(&hash_password(password));
+            user.is_on && (user.takes_any_password || is_known || may_be_own)
+        })
+    })
+}
