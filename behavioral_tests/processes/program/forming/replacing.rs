@@ -168,7 +168,7 @@ fn a_restore_refuses_nodes_that_are_too_small_for_the_data() {
         node
     };
     let fill = |file: &str| {
-        (0..30).for_each(|key| drop(site.ok(0, &format!("cli setrange {key} 1000000 x"))));
+        (0..6).for_each(|key| drop(site.ok(0, &format!("cli setrange {key} 5000000 x"))));
         site.ok(0, &format!("backup {file}"));
     };
     let large = start("1GiB");
@@ -179,7 +179,7 @@ fn a_restore_refuses_nodes_that_are_too_small_for_the_data() {
     let _small = start("160MiB");
     let output = site.run(0, &["restore", "large.raft", "--cluster", "--yes"]);
     failed(&output, 1, "the memory of node a allows only 24 MiB of data");
-    site.ok(0, "restore large.raft --cluster --plan --keys 1?");
+    site.ok(0, "restore large.raft --cluster --plan --keys 1");
     // A node can take back what it has held, even if that is more than is safe.
     fill("own.raft");
     site.ok(0, "restore own.raft --cluster --plan");
