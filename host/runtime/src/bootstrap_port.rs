@@ -55,6 +55,8 @@ struct Written {
     witness: bool,
     #[serde(default)]
     standby: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inherited: Vec<u64>,
 }
 
 /// Asks a host for its report or offer. Those of another application never reach the lifecycle.
@@ -93,7 +95,17 @@ pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration)
 /// Returns the offer that a node has answered, if that is one.
 fn offer_in(json: &[u8]) -> Option<Offer> {
     let Written {
-        name, members, level, ticket, seen, objection, restores, witness, standby, ..
+        name,
+        members,
+        level,
+        ticket,
+        seen,
+        objection,
+        restores,
+        witness,
+        standby,
+        inherited,
+        ..
     } = serde_json::from_slice(json).ok()?;
     let (level, ticket, seen) = (Level(level), NodeId(ticket), seen.map(ClusterId));
     let kind = match (witness, standby) {
@@ -101,7 +113,8 @@ fn offer_in(json: &[u8]) -> Option<Offer> {
         (false, true) => NodeKind::Standby,
         (false, false) => NodeKind::Data,
     };
-    Some(Offer { name, members, level, ticket, seen, objection, restores, kind })
+    let inherited = inherited.into_iter().map(ClusterId).collect();
+    Some(Offer { name, members, level, ticket, seen, objection, restores, kind, inherited })
 }
 
 struct Replies {
@@ -111,7 +124,8 @@ struct Replies {
 
 impl Replies {
     fn new(application: &Application, offer: &Offer, why: &str) -> Replies {
-        let Offer { name, members, level, ticket, seen, objection, restores, kind } = offer.clone();
+        let Offer { name, members, level, ticket, seen, objection, restores, kind, inherited } =
+            offer.clone();
         let (level, ticket, seen) = (level.0, ticket.0, seen.map(|cluster| cluster.0));
         let application = application.name().map(str::to_owned);
         let json = serde_json::to_string(&Written {
@@ -125,6 +139,7 @@ impl Replies {
             application,
             witness: kind == NodeKind::Witness,
             standby: kind == NodeKind::Standby,
+            inherited: inherited.iter().map(|cluster| cluster.0).collect(),
         });
         let json = json.expect("strings and numbers only");
         Replies {

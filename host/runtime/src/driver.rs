@@ -3,6 +3,7 @@
 
 mod replacing;
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::path::Path;
 use std::pin::pin;
@@ -228,11 +229,17 @@ impl<S: Service> Driver<S> {
                 let (successions, report) =
                     (self.settings.security.successions.clone(), self.report());
                 let has_secret = self.lifecycle.settings().has_secret;
+                let peers = self.peer_ports(&address, report.as_ref());
                 self.in_background(move || {
                     let answer = bootstrap_port::ask(&dialer, &own, &address, timeout);
                     let successor = report
                         .filter(|own| answer.may_hide_successor(own.cluster, has_secret))
-                        .and_then(|own| successions?.find(&address, &own));
+                        .zip(successions)
+                        .and_then(|(own, successions)| {
+                            peers
+                                .iter()
+                                .find_map(|(name, peer)| successions.find(name, peer, own.cluster))
+                        });
                     let answer = successor.map_or(answer, HostAnswer::Successor);
                     LifecycleEvent::Answer { round, address, answer }
                 });
@@ -331,6 +338,18 @@ impl<S: Service> Driver<S> {
             Action::Exit(ExitReason::Refused(why)) => return Err(Failure::new(exit::DATA, why)),
         }
         Ok(())
+    }
+
+    /// Returns the names and peer addresses under which the log or the list knows the host with this
+    /// client address. Without credentials there are none, since no proof could be checked.
+    fn peer_ports(&self, address: &str, own: Option<&Report>) -> BTreeSet<(String, String)> {
+        let logged = own.into_iter().flat_map(|own| &own.members);
+        let logged = logged.map(|it| (&it.client, &it.name, &it.peer));
+        let listed = self.settings.config.members.iter().map(|it| (&it.client, &it.name, &it.peer));
+        let has_credentials = self.lifecycle.settings().has_credentials();
+        let found =
+            logged.chain(listed).filter(|(client, ..)| has_credentials && *client == address);
+        found.map(|(_, name, peer)| (name.clone(), peer.clone())).collect()
     }
 
     /// Supplies a fact from a thread that ends by its own timeouts.

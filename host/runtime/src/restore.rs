@@ -76,6 +76,7 @@ impl Source {
                 let (cluster, meta, restore) = read.map_err(refuse)?;
                 bootstrapper.restore(cluster, meta.position);
                 bootstrapper.adopt_role(&meta);
+                bootstrapper.inherit(&meta.roles.superseded);
                 return Ok(Some(restore));
             }
             Directory::Intact(found) if bootstrap::began_empty(&found.identity) => {

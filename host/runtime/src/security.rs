@@ -8,7 +8,7 @@ use admin::{Certificates, Dialer};
 use config::Config;
 use console::exit::{self, Failure};
 use messages::ClusterId;
-use servers::lifecycle::{Lineage, Report};
+use servers::lifecycle::Lineage;
 use servers::net::socket::Encryption;
 use servers::os::pool::Pool;
 use servers::transport::StrayCallListener;
@@ -36,9 +36,9 @@ pub(crate) trait Successions: Send + Sync {
     /// Prepares the proof in a data directory, and gives it to the superseded clusters that ask.
     fn announce(&self, data: &Path, lineage: &Lineage);
 
-    /// Returns the successor of this node's cluster, if the host of the member with this address for
-    /// clients proves that it runs one.
-    fn find(&self, address: &str, own: &Report) -> Option<ClusterId>;
+    /// Returns the successor of the cluster `own`, if the host with this name and address for peers
+    /// proves that it runs one.
+    fn find(&self, name: &str, peer: &str, own: ClusterId) -> Option<ClusterId>;
 }
 
 impl Security {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin::client::dialer;
 use messages::ClusterId;
-use servers::lifecycle::{Lineage, Report};
+use servers::lifecycle::Lineage;
 use servers::os::log;
 use tls::{Keyring, NodeTls};
 
@@ -32,10 +32,9 @@ impl Successions for NodeTls {
         }
     }
 
-    fn find(&self, address: &str, own: &Report) -> Option<ClusterId> {
-        let member = own.members.iter().find(|member| member.client == address)?;
-        let socket = dialer::connect(&member.peer, TIMEOUT).ok()?;
+    fn find(&self, name: &str, peer: &str, own: ClusterId) -> Option<ClusterId> {
+        let socket = dialer::connect(peer, TIMEOUT).ok()?;
         dialer::set_timeout(&socket, TIMEOUT).ok()?;
-        self.ask_for_successor(socket, &member.name, own.cluster)
+        self.ask_for_successor(socket, name, own)
     }
 }

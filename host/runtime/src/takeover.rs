@@ -15,7 +15,10 @@ const FILE: &str = "takeover";
 
 /// Returns the takeover state of a data directory, and whether it was completed and should be
 /// stored.
-pub(crate) fn read_marks(data: &Path) -> Result<(TakeoverState, bool), Failure> {
+///
+/// # Errors
+/// If the file is damaged, or the disk fails.
+pub fn read_marks(data: &Path) -> Result<(TakeoverState, bool), Failure> {
     let path = data.join(FILE);
     if !path.exists() {
         return Ok((TakeoverState::default(), false));

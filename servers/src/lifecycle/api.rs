@@ -56,7 +56,7 @@ pub struct LifecycleSettings {
 
 impl LifecycleSettings {
     /// Returns whether this node can authenticate other nodes, by the cluster secret or by TLS.
-    pub(super) fn has_credentials(&self) -> bool {
+    pub fn has_credentials(&self) -> bool {
         self.has_secret || self.has_peer_tls
     }
 
@@ -172,6 +172,8 @@ pub struct InspectedNode {
     /// membership change. Also set if the node is configured as standalone, but its cluster has
     /// other voters.
     pub contradicts_list: bool,
+    /// The [clusters that the node's own has superseded](super::directory::superseded).
+    pub superseded: BTreeSet<ClusterId>,
 }
 
 /// The result of asking a host for its status.
@@ -200,10 +202,11 @@ pub enum HostAnswer {
 
 impl HostAnswer {
     /// Returns whether the host may run a successor of the cluster `own`, without having proved it.
+    /// Any failure may come from a difference in credentials or addresses.
     pub fn may_hide_successor(&self, own: ClusterId, has_secret: bool) -> bool {
         match self {
-            HostAnswer::Report(its) => !has_secret && its.superseded.contains(&own),
-            answer => matches!(answer, HostAnswer::Denied(_)),
+            HostAnswer::Report(its) => !has_secret && its.cluster != own,
+            answer => !matches!(answer, HostAnswer::Empty(_)),
         }
     }
 }

@@ -52,6 +52,9 @@ pub struct Offer {
     pub restores: Option<String>,
     /// The kind of member that the node would be.
     pub kind: NodeKind,
+    /// The superseded clusters that the restored cluster would inherit. Each member passes on what
+    /// the others offer, so all have the same set once all have seen the cluster.
+    pub inherited: BTreeSet<ClusterId>,
 }
 
 impl Offer {
@@ -187,6 +190,7 @@ impl Bootstrapper {
             objection,
             restores: None,
             kind: NodeKind::Data,
+            inherited: BTreeSet::new(),
         };
         Ok(Bootstrapper {
             offer,
@@ -220,6 +224,16 @@ impl Bootstrapper {
     pub fn restore_only(&mut self, state: String, advice: String) {
         (self.offer.restores, self.offer.objection) = (Some(state), None);
         self.restore_only_advice = Some(advice);
+    }
+
+    /// Adds superseded clusters that the restored cluster inherits.
+    pub fn inherit(&mut self, superseded: &BTreeSet<ClusterId>) {
+        self.offer.inherited.extend(superseded);
+    }
+
+    /// Returns whether the node [only restores](Bootstrapper::restore_only).
+    pub fn is_restore_only(&self) -> bool {
+        self.restore_only_advice.is_some()
     }
 
     /// Returns the cluster that a restoring standby has seen. It must store that before it answers,

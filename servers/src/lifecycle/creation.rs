@@ -40,10 +40,16 @@ pub struct Origin<'a> {
     pub chunks: &'a mut dyn FnMut() -> Box<dyn Chunks>,
 }
 
-/// Returns the metadata of another cluster's snapshot for a cluster with new members. Drops the
-/// fences and roles, which concern only the old members.
-fn meta_with_members(meta: &SnapshotMeta, members: Membership) -> SnapshotMeta {
-    let (fences, roles) = Default::default();
+/// Returns the metadata of another cluster's snapshot for a cluster with new members and roles.
+/// Drops the fences, which concern only the old members. Superseded clusters are always inherited,
+/// or they would serve again when their hosts return.
+fn meta_with_members(
+    meta: &SnapshotMeta,
+    members: Membership,
+    mut roles: MemberRoles,
+) -> SnapshotMeta {
+    roles.superseded.extend(&meta.roles.superseded);
+    let (fences, roles) = (Default::default(), Arc::new(roles));
     SnapshotMeta { membership: members.into(), fences, roles, ..*meta }
 }
 
@@ -98,15 +104,15 @@ pub fn create_cluster_from(
         identities.push(identity);
     }
     if let (Some(Origin { meta, chunks }), Some(first)) = (origin, identities.first()) {
-        let meta = meta_with_members(&meta, first.membership());
+        let meta = meta_with_members(&meta, first.membership(), MemberRoles::default());
         write_initial_state(&mut disks, &identities, &meta, &mut *chunks(), options)?;
     }
     Ok(identities)
 }
 
 /// Initializes an empty directory for an initial member of a cluster that begins with another
-/// cluster's state, and replaces the `superseded` clusters. All initial members compute the same
-/// starting position.
+/// cluster's state, and also replaces the `superseded` clusters. All initial members compute the
+/// same starting position.
 pub fn create_restored(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -130,8 +136,8 @@ pub fn create_restored_application(
     let Some(position) = restore_time::position(meta.position, identity) else {
         return create_restored(disk, identity, meta, chunks, BTreeSet::new());
     };
-    let roles = Arc::new(restored_roles(meta, identity));
-    let meta = SnapshotMeta { position, roles, ..meta_with_members(meta, identity.membership()) };
+    let roles = restored_roles(meta, identity);
+    let meta = SnapshotMeta { position, ..meta_with_members(meta, identity.membership(), roles) };
     write_initial_state(
         slice::from_mut(disk),
         slice::from_ref(identity),
@@ -152,10 +158,10 @@ pub fn create_successor(
 ) -> Result<(), OpenError> {
     let first = match plan {
         Some(plan) => plan.first_members((&meta.membership, &meta.roles)),
-        None => {
-            let superseded = meta.roles.superseded.iter().copied().chain([from]).collect();
-            (identity.membership(), MemberRoles { superseded, ..MemberRoles::default() })
-        }
+        None => (
+            identity.membership(),
+            MemberRoles { superseded: [from].into(), ..MemberRoles::default() },
+        ),
     };
     create_with_state(disk, identity, first, meta, chunks)
 }
@@ -171,7 +177,7 @@ fn create_with_state(
     meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
 ) -> Result<(), OpenError> {
-    let mut meta = SnapshotMeta { roles: Arc::new(roles), ..meta_with_members(meta, members) };
+    let mut meta = meta_with_members(meta, members, roles);
     meta.position.term = restored_term(meta.position.term);
     meta.position.index = restored_index(meta.position.index, identity.cluster);
     write_initial_state(

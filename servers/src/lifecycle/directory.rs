@@ -1,10 +1,11 @@
 //! The lifecycle's operations on a data directory, for real and simulated disks. Must never decide
 //! anything.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use messages::{Boot, LogIndex, NodeKind};
+use messages::{Boot, ClusterId, LogIndex, NodeKind};
 use states::Config;
 
 use super::{
@@ -93,7 +94,21 @@ pub fn inspect(
         is_newly_restored,
         is_suspect,
         contradicts_list,
+        superseded: superseded(disk, &settings.takeover_state),
     }))
+}
+
+/// Returns the clusters that a directory's own has superseded, as far as its files can be read. A
+/// cluster gets this set with its first snapshot, and never changes it.
+pub fn superseded(disk: &impl Disk, takeover_state: &TakeoverState) -> BTreeSet<ClusterId> {
+    let Some(cluster) = storage::cluster_of(disk) else { return takeover_state.inherited.clone() };
+    let mut superseded = takeover_state.superseded_by(cluster);
+    for position in snapshot::all(disk).unwrap_or_default() {
+        if let Ok(reader) = snapshot::Reader::open(disk, &snapshot::name(position), cluster) {
+            superseded.extend(&reader.meta().roles.superseded);
+        }
+    }
+    superseded
 }
 
 /// Returns the index of the last log entry, or the maximum index if the log cannot be read, since

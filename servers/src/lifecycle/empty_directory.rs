@@ -29,9 +29,10 @@ enum Verdict {
 }
 
 pub(super) fn enter(context: &mut Context, mut bootstrapper: Option<Bootstrapper>) -> Phase {
-    bootstrapper
-        .iter_mut()
-        .for_each(|it| it.set_agreed_cluster(context.settings.takeover_state.agreed));
+    if let Some(bootstrapper) = &mut bootstrapper {
+        bootstrapper.set_agreed_cluster(context.settings.takeover_state.agreed);
+        bootstrapper.inherit(&context.settings.takeover_state.inherited);
+    }
     context.emptied_at = context.wall_time;
     match (&context.settings.origin, &bootstrapper) {
         (Origin::Hashed(identity), _) => {
@@ -66,7 +67,13 @@ pub(super) fn decide(
         Verdict::Create(creation, log) => {
             context.actions.push(log);
             context.record_admission(false);
-            Some(context.request_directory_change_and_reinspect(Action::Create(creation)))
+            let is_initial_member = creation.is_initial_member();
+            let phase = context.request_directory_change_and_reinspect(Action::Create(creation));
+            // Any earlier, the file would keep an application from bootstrapping after a crash.
+            if let Some(bootstrapper) = bootstrapper.filter(|_| is_initial_member) {
+                context.inherit(&bootstrapper.offer().inherited);
+            }
+            Some(phase)
         }
         Verdict::Refuse(why) => Some(context.exit(ExitReason::Refused(why))),
         Verdict::Wait(why) => {
@@ -99,6 +106,7 @@ fn offer(context: &mut Context, bootstrapper: Option<&Bootstrapper>, why: String
         objection: Some("`raft init` has created its cluster".to_owned()),
         restores: None,
         kind: settings.kind,
+        inherited: settings.takeover_state.inherited.clone(),
     });
     context.actions.push(Action::Offer(offer, why));
 }
@@ -108,6 +116,15 @@ fn bootstrap(
     bootstrapper: &mut Bootstrapper,
     mut round: ProbeRound,
 ) -> Verdict {
+    if bootstrapper.is_restore_only() {
+        for answer in round.answers() {
+            if let HostAnswer::Empty(offer) = answer {
+                bootstrapper.inherit(&offer.inherited);
+            }
+        }
+        // After a crash, the others may have bootstrapped, and no longer make offers.
+        context.inherit(&bootstrapper.offer().inherited);
+    }
     let answers = context.settings.others.iter().filter_map(|host| {
         let silence =
             |why: &str| bootstrap::MemberAnswer::Silence(format!("{}: {why}", host.address));

@@ -432,7 +432,7 @@ impl Running {
             (Neighbour::Foreign(cluster), None) if own.superseded.contains(cluster) => {
                 let text = format!(
                     "listed host {name} belongs to the cluster that this one has superseded: make it \
-                     a standby with `raft takeover --rejoin --at {}`. If it is a witness, empty its \
+                     a member with `raft takeover --rejoin --at {}`. If it is a witness, empty its \
                      data directory instead",
                     host.address
                 );
@@ -495,6 +495,6 @@ fn has_precedence(context: &Context, own: &Report) -> bool {
     let listed = settings.others.iter().filter_map(|host| host.member_in(own)).chain([own.node]);
     let among = |nodes: &BTreeSet<NodeId>| listed.clone().filter(|it| nodes.contains(it)).count();
     settings.origin.pinned_cluster().is_some()
-        || !own.superseded.is_empty()
+        || context.is_successor(own)
         || 2 * among(&own.voters) > settings.others.len() + 1 - among(&own.standbys)
 }

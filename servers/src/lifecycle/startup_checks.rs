@@ -171,6 +171,8 @@ impl StartupChecks {
         let (takeover_state, own) = (&context.settings.takeover_state, self.found.identity.cluster);
         if (context.settings.has_secret && round.is_superseded(own))
             || round.is_superseded(theirs)
+            || self.found.superseded.contains(&theirs)
+            // A node that has just moved may have no snapshot yet.
             || takeover_state.succession.as_ref().is_some_and(|it| it.from == theirs)
         {
             return None;

@@ -176,6 +176,18 @@ impl Context {
         plan.into_iter().flat_map(Plan::members).cloned().collect()
     }
 
+    /// Returns whether an operator has made this node's cluster take the place of another.
+    pub(super) fn is_successor(&self, own: &Report) -> bool {
+        !own.superseded.is_subset(&self.settings.takeover_state.inherited)
+    }
+
+    /// Records superseded clusters that the cluster which is being restored inherits.
+    pub(super) fn inherit(&mut self, superseded: &BTreeSet<ClusterId>) {
+        let mut takeover_state = self.settings.takeover_state.clone();
+        takeover_state.inherited.extend(superseded);
+        self.set_takeover_state(takeover_state);
+    }
+
     /// Returns whether this node must look for a successor before it serves, since a standby may
     /// have taken over.
     pub(super) fn expects_successor(&self, own: &Report) -> bool {

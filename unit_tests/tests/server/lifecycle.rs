@@ -77,6 +77,7 @@ fn found() -> InspectedNode {
         is_newly_restored: false,
         is_suspect: false,
         contradicts_list: false,
+        superseded: Default::default(),
         kind: None,
     }
 }

@@ -78,6 +78,7 @@ impl Files {
             cluster: self.cluster,
             last: self.last,
             sites: roles.hosts_by_site(&members),
+            supersedes: roles.superseded,
             ..Source::default()
         }
     }

@@ -74,6 +74,53 @@ fn one_command_recovers_from_two_lost_disks() {
     assert!(recovered.ends_with("done: a, b, c vote\n"), "{recovered}");
     site.await_key(1);
     assert!(!site.data(1).join("aside-1").exists());
+    assert!(site.ok(1, "recover --yes").starts_with("nothing left to do"));
+    failed(&site.run(1, &["recover", "--until", "5", "--yes"]), 1, "there is nothing to recover");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_starts_beside_the_majority_that_an_earlier_recovery_has_left_out() {
+    let site = Site::new();
+    let start = |node| site.start(node, &[("RAFT_WITNESS", "false")]);
+    let [a, b, c] = [0, 1, 2].map(start);
+    site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
+    site.ok(0, "backup monday.raft");
+    drop((b, c));
+    site.awaits(0, &["recover", "--without", "b", "--without", "c", "--yes"], |_| true);
+    site.ok(0, "restore monday.raft --cluster --without b --without c --yes");
+    site.ok(0, "cli set later yes");
+    drop(a);
+
+    let mut returned = [1, 2].map(start);
+    site.await_key(1);
+    let _a = start(0);
+    returned.iter_mut().for_each(|node| logs(node, "has superseded this one"));
+    site.awaits(0, &["cli", "get", "later"], |value| value == "yes\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_recovery_does_not_pass_over_a_member_whose_addition_the_survivor_has_missed() {
+    let site = Site::new();
+    let start = |node| site.start(node, &[("RAFT_WITNESS", "false")]);
+    let [a, b, c] = [0, 1, 2].map(start);
+    site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
+    site.await_key(2);
+    drop(c);
+    let _d = site.start(3, &[("RAFT_CLUSTER_MEMBERS", &site.members(4))]);
+    site.awaits(0, &["status", "-o", "json"], |it| it.matches(r#""voter":true"#).count() == 4);
+    site.awaits(0, &["cli", "set", "later", "yes"], |_| true);
+    drop((a, b));
+    (0..2).for_each(|node| site.empty(node));
+    let _nodes = [0, 1, 2].map(start);
+    await_some("the unknown member is named", || {
+        let refusal = String::from_utf8(site.run(0, &["recover", "--plan"]).stderr).ok()?;
+        refusal.contains("a node of its cluster that it does not know").then_some(())
+    });
+    let recovered = site.ok(0, &format!("recover --at {} --yes", site.address(3)));
+    assert!(recovered.ends_with("done: a, b, c, d vote\n"), "{recovered}");
+    site.awaits(0, &["cli", "get", "later"], |value| value == "yes\n");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod credentials;
 mod failures;
+mod restores;
 
 use std::fs;
 
@@ -66,6 +67,23 @@ impl Site {
     /// Waits until the standbys answer, and have given up their leader.
     fn await_no_leader(&self) {
         self.awaits(2, &["takeover", "--force", "--plan"], |_| true);
+    }
+
+    /// Stops the first site, and lets the second take over. Returns its nodes.
+    fn take_over(&self, mut nodes: Vec<Process>) -> Vec<Process> {
+        nodes.drain(..2);
+        self.await_no_leader();
+        self.ok(2, "takeover --force --yes");
+        nodes
+    }
+
+    /// Starts the first site, which must find that it has been superseded.
+    fn first_site_stops(&self, more: &[(&str, &str)]) -> [Process; 2] {
+        let settings = [more, &[("RAFT_STANDBY", "false")]].concat();
+        let mut first = [0, 1].map(|node| self.start(node, &settings));
+        first.iter_mut().for_each(|node| logs(node, "has superseded this one"));
+        assert!(!self.run(0, &["cli", "set", "lost", "yes"]).status.success());
+        first
     }
 
     fn await_own_status(&self, node: usize, words: &str) {
@@ -262,10 +280,6 @@ fn only_a_restore_with_the_flag_supersedes_and_a_person_can_undo_that() {
     let status: Value = serde_json::from_str(&site.admin(2, &["raft.status"])).expect("JSON");
     assert_eq!(status["lifecycle"]["superseded"].as_array().map(Vec::len), Some(2));
     drop(later);
-    assert!(site.ok(2, "restore newer").contains("Without --supersede"));
-    let _plain = site.start(2, &[("RAFT_CLUSTER_MEMBERS", &alone)]);
-    site.await_key(2);
-    assert!(!site.ok(2, "cli raft.status").contains("superseded"));
     site.ok(0, "takeover --resume --yes");
     site.await_key(0);
 }

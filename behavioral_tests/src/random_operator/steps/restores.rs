@@ -150,13 +150,11 @@ impl Deployment<'_> {
 
     fn restore(&mut self, backup: &Backup, supersedes: bool) -> Result<()> {
         // Every listed host must take part, so those of a lost site leave the list. They can return
-        // to a cluster that knows of their takeover, and with their data to one that stops them.
+        // to a cluster that knows of their takeover.
         for host in self.lost_hosts() {
             self[host].is_listed = false;
             if backup.cluster != self.cluster {
                 self[host].standing = Standing::Retired;
-            } else if !supersedes {
-                self.wipe(&[host])?;
             }
         }
         let printed = self.restore_each_host(backup, supersedes)?;

@@ -51,6 +51,8 @@ struct Takeover {
     closed: bool,
     configured_standby: bool,
     abandoned: BTreeSet<Id>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    inherited: BTreeSet<Id>,
     sites: Sites,
 }
 
@@ -110,6 +112,7 @@ pub fn write(
             closed: summary.is_closed,
             configured_standby: summary.is_configured_standby,
             abandoned: ids(&summary.abandoned),
+            inherited: ids(&summary.inherited),
             sites,
         },
     };
@@ -169,6 +172,7 @@ pub fn of(status: &ClusterStatus) -> Option<Report> {
             is_closed: lifecycle.takeover.closed,
             is_configured_standby: lifecycle.takeover.configured_standby,
             abandoned: ids(&lifecycle.takeover.abandoned),
+            inherited: ids(&lifecycle.takeover.inherited),
         },
         sites: lifecycle.takeover.sites.clone(),
         members_version: status.members_version.unwrap_or(0),

@@ -67,6 +67,8 @@ pub(crate) struct Details {
     pub(crate) sites: Sites,
     #[serde(default)]
     pub(crate) uploads: Option<Uploads>,
+    #[serde(default)]
+    pub(crate) unknown_callers: Vec<(Id, String)>,
 }
 
 impl State {
@@ -75,10 +77,10 @@ impl State {
         self.details.uploads.as_ref()
     }
 
-    /// Returns the addresses of the hosts in the node's list, and of the members in its log.
-    pub fn neighbours(&self) -> impl Iterator<Item = String> {
-        let members = self.status.members.iter().map(|member| &member.address);
-        members.chain(self.details.listed.values()).filter(|it| !it.is_empty()).cloned()
+    /// Returns the names and addresses of the members in the node's log, and of its listed hosts.
+    pub fn neighbours(&self) -> impl Iterator<Item = (&String, &String)> {
+        let members = self.status.members.iter().map(|member| (&member.name, &member.address));
+        members.chain(&self.details.listed).filter(|(_, address)| !address.is_empty())
     }
 
     /// Returns the addresses at which further nodes may answer.
@@ -86,7 +88,8 @@ impl State {
         let TakeoverState { succession, plan, .. } = self.takeover_state.clone().into();
         let planned = plan.into_iter().flat_map(|plan| plan.voters).map(|voter| voter.client);
         let recorded = succession.into_iter().flat_map(|it| it.hosts).chain(planned);
-        self.neighbours().chain(recorded.filter(|address| !address.is_empty())).collect()
+        let neighbours = self.neighbours().map(|(_, address)| address.clone());
+        neighbours.chain(recorded.filter(|address| !address.is_empty())).collect()
     }
 
     /// Returns the node as the command's decisions see it. It has answered at `address` and `now`,
@@ -110,6 +113,7 @@ impl State {
         let client = own.map(|own| &*own.address).filter(|it| !it.is_empty()).unwrap_or(address);
         let leads = status.role == "leader" && status.survives >= Some(0) && !status.changing;
         let listed = details.listed.keys().chain([&status.node]);
+        let callers = details.unknown_callers.iter();
         let (cluster, takeover_state) = (
             ClusterId(report::id(&status.cluster)?),
             TakeoverState::from(self.takeover_state.clone()),
@@ -121,6 +125,8 @@ impl State {
                 peer: own.and_then(|own| own.peer.clone()).unwrap_or_default(),
                 client: client.to_owned(),
             },
+            id: own.and_then(|own| report::id(&own.id)).map(NodeId),
+            unknown_callers: callers.map(|(id, peer)| (NodeId(id.0), peer.clone())).collect(),
             kind: NodeKind::of_reported_role(&details.kind),
             is_empty: false,
             cluster,

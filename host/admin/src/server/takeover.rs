@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::node::Admin;
 use crate::protocol::resp::Reply;
 use crate::protocol::standby;
-use crate::protocol::takeover::recorded::{ids, pair};
+use crate::protocol::takeover::recorded::{Id, ids, pair};
 use crate::protocol::takeover::transfer::{Transfer, Uploads};
 use crate::protocol::takeover::{Details, State, arguments};
 
@@ -113,6 +113,7 @@ impl Admin {
         let (members, disk) = (&status.membership, self.mailbox.published().disk_usage());
         let heirs = |node| names(&check.roles.members_after_forced_takeover(members, node));
         let groups = BTreeSet::from_iter(members.all().map(heirs).filter(|it| !it.is_empty()));
+        let callers = check.unknown_callers.iter();
         let details = Details {
             groups: groups.into_iter().collect(),
             standbys: names(&check.roles.standbys_among(members)),
@@ -130,6 +131,7 @@ impl Admin {
             kind: kind.name().to_owned(),
             sites: check.roles.sites.clone(),
             uploads,
+            unknown_callers: callers.map(|(node, peer)| (Id(node.0), peer.clone())).collect(),
         };
         State {
             heirs: heirs(status.id),

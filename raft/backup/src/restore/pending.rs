@@ -8,7 +8,6 @@
 //! | `UNDER_WAY` | bootstrap with all listed members, which must have the same state |
 //! | that, and a superblock | remove the file |
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -97,6 +96,10 @@ impl PendingRestore {
         };
         let under_way = data.join(UNDER_WAY);
         if name == PENDING {
+            // Stored before the old files move, since it is read from them.
+            let mut earlier = takeover::read_marks(data).map(|it| it.0).unwrap_or_default();
+            earlier.inherited = directory::superseded(&disk, &earlier);
+            takeover::write_marks(data, earlier.clone())?;
             if storage::is_half_quarantined(data) || names.iter().any(|name| storage::is_ours(name))
             {
                 bootstrap::remove_ticket(&mut disk)?;
@@ -108,8 +111,13 @@ impl PendingRestore {
             }
             let superseding = content.iter().filter(|content| supersedes_source(content));
             let old = superseding.flat_map(|content| &content.meta.membership.contacts);
-            let old_hosts = old.map(|it| it.client.clone()).filter(|it| !it.is_empty()).collect();
-            takeover::write_marks(data, TakeoverState { old_hosts, ..TakeoverState::default() })?;
+            let TakeoverState { mut old_hosts, mut inherited, .. } = earlier;
+            old_hosts.extend(old.map(|it| it.client.clone()).filter(|it| !it.is_empty()));
+            if let Some(Content { meta, cluster, .. }) = &content {
+                inherited.extend(meta.roles.superseded.iter().filter(|it| *it != cluster));
+            }
+            let kept = TakeoverState { old_hosts, inherited, ..TakeoverState::default() };
+            takeover::write_marks(data, kept)?;
             let renamed = fs::rename(&path, &under_way);
             renamed.and_then(|()| storage::sync_directory(data)).with_context(failed)?;
         }
@@ -132,10 +140,10 @@ impl PendingRestore {
             note_successor(disk, pinned, identity.cluster).map_err(failed)?;
             match &mut content {
                 Some(content) => {
-                    let superseded = match supersedes_source(content) {
-                        true => content.meta.roles.superseded.clone(),
-                        false => BTreeSet::new(),
-                    };
+                    // By now, the lifecycle has added what the other members inherit.
+                    let stored = takeover::read_marks(&data);
+                    let stored = stored.map_err(|it| failed(io::Error::other(it.to_string())))?;
+                    let superseded = stored.0.inherited;
                     detach_from_old_cluster(content, identity, false);
                     let (mut chunks, meta) = (content.chunks(), &content.meta);
                     creation::create_restored(disk, identity, meta, &mut *chunks, superseded)?;

@@ -28,7 +28,7 @@ pub fn prepare(mut content: Content) -> Result<(File, Source), Failure> {
         last: content.meta.position,
         sites: content.meta.roles.hosts_by_site(&content.meta.membership),
         read_at: None,
-        supersedes: BTreeSet::new(),
+        supersedes: content.meta.roles.superseded.clone(),
         old_hosts: BTreeSet::new(),
     };
     Ok((file, source))

@@ -95,11 +95,7 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         old.record_in(&mut content);
         done.extend(old.notes.iter().map(|note| format!("\n{}", text::plain(note))));
     }
-    let mut next = node.stage(Some(&mut content), options.supersede)?;
-    if !options.supersede && !content.meta.roles.superseded.is_empty() {
-        next += "\nthe cluster that was backed up had superseded other clusters. Without \
-             --supersede, the restored cluster does not stop them if their hosts come back";
-    }
+    let next = node.stage(Some(&mut content), options.supersede)?;
     std::mem::forget(content);
     Ok(print::line(format_args!("{done}\n{next}"))?)
 }

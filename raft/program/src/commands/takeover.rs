@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::Unanswered;
 use admin::client::members;
 use backup::output::with_unchanged_note;
 use backup::selection::until::Until;
@@ -74,7 +73,10 @@ pub(super) fn recover(
     without: &[String],
     until: Option<Until>,
 ) -> anyhow::Result<()> {
-    let (run, hosts) = TakeoverRun::begin(Goal::Recover, change, without)?;
+    let (mut run, hosts) = TakeoverRun::begin(Goal::Recover, change, without)?;
+    if until.is_some() {
+        run.command.set_partial();
+    }
     TakeoverRun { until, ..run }.run_until_done(hosts)
 }
 
@@ -88,19 +90,8 @@ fn planned_takeover(options: &Takeover) -> anyhow::Result<()> {
 }
 
 /// Returns the error of a command that has changed nothing.
-fn refusal(why: &str, hosts: &Hosts) -> anyhow::Error {
-    with_unchanged_note(Failure::new(exit::FAILED, text::plain(&with_denials(why, hosts)))).into()
-}
-
-/// Appends to `why` the nodes that refuse this process's secret or password, or have no free
-/// connection, since the takeover logic treats them as lost.
-fn with_denials(why: &str, hosts: &Hosts) -> String {
-    let denied = hosts
-        .silent
-        .iter()
-        .filter(|(_, why)| matches!(why, Unanswered::Denied { .. } | Unanswered::Busy));
-    let denied = String::from_iter(denied.map(|(address, why)| format!(". {address}: {why}")));
-    format!("{why}{denied}")
+fn refusal(why: &str) -> anyhow::Error {
+    with_unchanged_note(Failure::new(exit::FAILED, text::plain(why))).into()
 }
 
 /// The state of a takeover, restore or recovery that is in progress.
@@ -128,8 +119,8 @@ impl<'a> TakeoverRun<'a> {
         login::prefer_secret();
         let hosts = Hosts::find(change.at.as_deref(), goal)?;
         let without = without.iter().map(|name| name.trim().to_owned()).collect();
-        let command =
-            Command::new(goal, without, &hosts.facts()).map_err(|why| refusal(&why, &hosts))?;
+        let command = Command::with_unreadable(goal, without, &hosts.facts(), hosts.unreadable())
+            .map_err(|why| refusal(&why))?;
         let size = hosts.facts().iter().map(|host| host.size).max().unwrap_or_default();
         let run = TakeoverRun {
             change,
@@ -187,10 +178,11 @@ impl<'a> TakeoverRun<'a> {
                     let found = Hosts::find(self.change.at.as_deref(), self.command.goal())?;
                     let new = found.answers.iter().filter(|it| hosts.named(it.name()).is_none());
                     self.addresses.extend(new.map(|answer| answer.address.clone()));
-                    (with_denials(&why, &found), REFUSAL_TIMEOUT)
+                    self.command.set_unreadable(found.unreadable());
+                    (why, REFUSAL_TIMEOUT)
                 }
                 Step::Blocked(why) if self.consents.is_empty() => {
-                    return Err(refusal(&why, &hosts));
+                    return Err(refusal(&why));
                 }
                 Step::Blocked(why) => (why, REFUSAL_TIMEOUT),
                 Step::Wait(event) => (format!("still waiting until {event}"), self.timeout),

@@ -89,7 +89,11 @@ pub fn ask_within<T: Send>(
     let leaders = answers.iter().filter(|(it, ..)| it.role == "leader" && it.term >= first.term);
     let leader = leaders.map(|(status, _)| status).max_by_key(|status| status.term).cloned();
     let leader = leader.or_else(|| {
-        first.leader.as_ref()?;
+        // The first node, too, may be cut off from a leader that others follow.
+        let address = first.leader.as_ref().map(|_| address).or_else(|| {
+            let (follower, _) = answers.iter().find(|(it, _)| it.leader.is_some())?;
+            first.members.iter().find(|it| it.name == follower.node).map(|it| &*it.address)
+        })?;
         let forwarded = login::dialer().ask_for_leader(address, 2 * timeout).ok();
         forwarded.filter(|leader| leader.cluster == first.cluster && leader.term >= first.term)
     });

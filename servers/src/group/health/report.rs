@@ -78,6 +78,8 @@ pub struct TakeoverSummary {
     pub is_configured_standby: bool,
     /// The clusters that an operator has abandoned in favour of the node's cluster.
     pub abandoned: BTreeSet<ClusterId>,
+    /// The superseded clusters that the node has only inherited in a restore.
+    pub inherited: BTreeSet<ClusterId>,
 }
 
 /// What a node has received from another one.

@@ -34,6 +34,7 @@ impl<M: StateMachine> Server<M> {
             let counted = self.health.handshake.last_counted(node)?.incarnation;
             (counted < self.peers.incarnation(node)?).then_some((node, counted))
         });
+        let unknown = self.heard_peers().filter(|it| !replica.membership().is_member(it.node));
         let is_verified = self.applier.is_trusted() && !self.holds_commands();
         let is_verified = is_verified.then_some(()).ok_or(UnhealthyReason::Unverified);
         SelfCheck {
@@ -44,6 +45,7 @@ impl<M: StateMachine> Server<M> {
             emptied_ago: emptied_ago.collect(),
             counted_incarnations: counted_incarnations.collect(),
             one_way: replica.membership().all().filter(|node| self.is_one_way(*node)).collect(),
+            unknown_callers: unknown.map(|it| (it.node, it.addresses.join(" or "))).collect(),
             versions: self.versions(),
             kind: self.kind(),
             roles: Arc::clone(replica.log().roles()),

@@ -3,6 +3,7 @@
 //! repeated wherever an earlier one has stopped.
 
 mod force;
+mod liveness;
 mod rejoin;
 mod replace;
 mod roles;
@@ -11,7 +12,7 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, LogPosition, NodeKind, Sites};
+use messages::{ClusterId, Contact, LogPosition, NodeId, NodeKind, Sites};
 
 use self::view::View;
 use super::{Plan, Request, TakeoverState};
@@ -81,6 +82,11 @@ pub enum Role {
 pub struct Host {
     /// The node's name and addresses.
     pub contact: Contact,
+    /// The node's id in its cluster, unless it is empty or was removed.
+    pub id: Option<NodeId>,
+    /// The nodes of its cluster that it hears, but that its log does not name, with their addresses
+    /// for peers.
+    pub unknown_callers: BTreeMap<NodeId, String>,
     /// The configured kind of node.
     pub kind: NodeKind,
     /// Whether the node's data directory is empty.
@@ -211,6 +217,10 @@ pub struct Command {
     /// The successor that this command has planned most recently.
     planned: Option<ClusterId>,
     source: Option<Source>,
+    /// The hosts that run, but do not tell their state, with the reasons.
+    unreadable: BTreeMap<String, String>,
+    /// Whether a recovery keeps only a part of the log.
+    is_partial: bool,
 }
 
 impl Command {
@@ -219,15 +229,31 @@ impl Command {
     /// # Errors
     /// If there is no such cluster, or an unknown node is left out.
     pub fn new(goal: Goal, without: BTreeSet<String>, hosts: &[Host]) -> Result<Command, String> {
+        Command::with_unreadable(goal, without, hosts, BTreeMap::new())
+    }
+
+    /// Like [`new`](Command::new), when some hosts are [unreadable](Command::set_unreadable).
+    ///
+    /// # Errors
+    /// As for `new`. The text then also says why those hosts are unreadable.
+    pub fn with_unreadable(
+        goal: Goal,
+        without: BTreeSet<String>,
+        hosts: &[Host],
+        unreadable: BTreeMap<String, String>,
+    ) -> Result<Command, String> {
+        let reasons = String::from_iter(unreadable.values().map(|why| format!(". {why}")));
         let replaces_all = goal.replaces_all();
         let first = hosts.iter().find(|host| replaces_all || !host.is_empty);
-        let first = first.ok_or("no node that answers has any data; see docs/disasters.md")?;
+        let first = first.ok_or_else(|| {
+            format!("no node that answers has any data; see docs/disasters.md{reasons}")
+        })?;
         let known = hosts.iter().flat_map(|host| {
             let planned = host.takeover_state.plan.iter().flat_map(|plan| &plan.sites);
             let sites = planned.chain(&host.sites).flatten();
             host.members.keys().chain(&host.listed).chain(sites)
         });
-        let known = BTreeSet::from_iter(known.cloned());
+        let known = BTreeSet::from_iter(known.chain(unreadable.keys()).cloned());
         if let Some(unknown) = without.difference(&known).next() {
             return Err(format!(
                 "--without {unknown}: there is no such node; the names are {}",
@@ -239,12 +265,22 @@ impl Command {
         let found = planned.chain(hosts.iter().map(|host| host.cluster));
         let successors = found.filter(|_| goal != Goal::Force && !replaces_all).collect();
         let (cluster, planned, source) = (first.cluster, None, None);
-        let mut command =
-            Command { goal, at, without, cluster, requested_nodes, successors, planned, source };
+        let mut command = Command {
+            goal,
+            at,
+            without,
+            cluster,
+            requested_nodes,
+            successors,
+            planned,
+            source,
+            unreadable,
+            is_partial: false,
+        };
         let hosts = &Vec::from_iter(hosts.iter().filter(|host| !host.is_empty).cloned());
         command.cluster = match goal {
             Goal::Restore | Goal::Recover => cluster,
-            Goal::Rejoin => rejoin::target(hosts)?,
+            Goal::Rejoin => rejoin::target(hosts).map_err(|why| why + &reasons)?,
             Goal::Force | Goal::Cancel | Goal::Resume => command.old_cluster(first, hosts),
         };
         Ok(command)
@@ -270,6 +306,16 @@ impl Command {
         self.source = Some(source);
     }
 
+    /// Sets the hosts that accept connections but do not tell their state, by name, with the reasons.
+    pub fn set_unreadable(&mut self, hosts: BTreeMap<String, String>) {
+        self.unreadable = hosts;
+    }
+
+    /// Notes that the recovery keeps only a part of the log, so that no earlier one can stand for it.
+    pub fn set_partial(&mut self) {
+        self.is_partial = true;
+    }
+
     /// Returns the next step, given the nodes' current reports.
     pub fn next(&mut self, hosts: &[Host]) -> Step {
         if let Some(moving) = hosts.iter().find(|host| host.is_moving()) {
@@ -277,6 +323,9 @@ impl Command {
         }
         let (empty, hosts): (Vec<_>, Vec<_>) = hosts.iter().cloned().partition(|it| it.is_empty);
         let view = View { command: self, hosts: &hosts, empty: &empty };
+        if let Some(why) = view.unreadable_host().or_else(|| view.unknown_caller()) {
+            return Step::Unanswered(why);
+        }
         let step = match self.goal {
             Goal::Force => view.force(),
             Goal::Rejoin => view.rejoin(),

@@ -37,6 +37,7 @@ impl TakeoverState {
             is_closed: false,
             is_configured_standby: false,
             abandoned: self.abandoned_for(cluster).collect(),
+            inherited: self.inherited.clone(),
         }
     }
 
@@ -114,6 +115,10 @@ impl TakeoverState {
         }
         if other.superseded.contains(&cluster) {
             return Some(stop(false));
+        }
+        // A restored copy shares its source's predecessors, but has not taken over from them.
+        if own.superseded.is_subset(&self.inherited) || other.superseded.is_subset(&its.inherited) {
+            return None;
         }
         // Two groups have taken over, each excluding the other. The one that already serves
         // continues. If both serve, all nodes must make the same choice.

@@ -115,10 +115,10 @@ impl Plan {
             contacts: self.members().cloned().collect(),
             ..Membership::of(self.voters.iter().map(|voter| voter.node))
         };
-        let mut roles = MemberRoles { superseded: self.replaces.clone(), ..MemberRoles::default() };
+        let superseded = &self.replaces | &old.1.superseded;
+        let mut roles = MemberRoles { superseded, ..MemberRoles::default() };
         if self.continues_log() {
             members.lease = old.0.lease;
-            roles.superseded.extend(&old.1.superseded);
         }
         let Some(upload) = &self.upload else {
             roles.superseded.insert(self.from);

@@ -31,6 +31,10 @@ pub struct TakeoverState {
     /// The node's cluster, if that was restored without asking the other listed hosts, and they
     /// have not answered since. They may have restored clusters of their own.
     pub unconfirmed: Option<ClusterId>,
+    /// The superseded clusters that a restore has inherited from its source, and from the
+    /// directories that it has replaced. A cluster that has superseded only these is a mere copy,
+    /// which no operator has told to take the place of another.
+    pub inherited: BTreeSet<ClusterId>,
 }
 
 /// Records that a node ignores the other members of its cluster, but keeps its files.
@@ -179,6 +183,18 @@ impl TakeoverState {
     /// Returns the clusters that were abandoned in favour of `cluster`.
     pub fn abandoned_for(&self, cluster: ClusterId) -> impl Iterator<Item = ClusterId> {
         self.abandoned.iter().filter(move |(kept, _)| *kept == cluster).map(|(_, other)| *other)
+    }
+
+    /// Returns the clusters that are known here to have given way to `cluster`, even before the
+    /// node has that cluster's first snapshot.
+    pub fn superseded_by(&self, cluster: ClusterId) -> BTreeSet<ClusterId> {
+        let mut superseded = self.inherited.clone();
+        superseded.extend(self.abandoned_for(cluster));
+        if let Some(plan) = self.plan.as_ref().filter(|plan| plan.to == cluster) {
+            superseded.extend(&plan.replaces);
+            superseded.extend(plan.upload.is_none().then_some(plan.from));
+        }
+        superseded
     }
 
     /// Returns whether a node of this cluster must ignore the others: it has stopped, or is

@@ -1,7 +1,7 @@
 //! When a node stops for a successor, and which steps of a forced takeover it accepts.
 
 use servers::lifecycle::takeover::{
-    Receiver, Request, Stage, Stop, Succession, Summary, TakeoverState,
+    Receiver, Request, RunningNodeFacts, Stage, Stop, Succession, Summary, TakeoverState,
 };
 
 use super::slow_hosts::pass_with_delay;
@@ -287,5 +287,59 @@ fn a_late_request_does_not_move_a_host_whose_disk_was_replaced() {
             TakeoverState::default().after_request(join.clone(), &empty).is_ok(),
             is_accepted
         );
+    }
+}
+
+#[test]
+fn a_node_starts_among_the_hosts_of_any_cluster_that_its_own_has_superseded() {
+    for (theirs, starts) in [(5, true), (6, true), (9, false)] {
+        let mut scene = Scene::new(Origin::Bootstrap(None));
+        ["a", "b"].into_iter().for_each(|host| scene.at(host).cluster = ClusterId(theirs));
+        scene.finds_intact_with(|found| found.superseded = [5, 6].map(ClusterId).into());
+        assert_eq!(!has_exited(&scene), starts, "{theirs}");
+    }
+}
+
+#[test]
+fn a_restored_copy_stops_the_clusters_that_it_inherits_but_is_no_rival_of_its_source() {
+    let (old, none) = (ClusterId(6), std::collections::BTreeSet::new());
+    let superseded = [old].into();
+    for is_copy in [true, false] {
+        let inherited = is_copy.then_some(old).into_iter().collect();
+        let its = TakeoverState { inherited, ..TakeoverState::default() };
+        let (summary, own) = (&its.summary(SUCCESSOR, LAST.index), &Summary::default());
+        let other = RunningNodeFacts {
+            cluster: SUCCESSOR,
+            superseded: &superseded,
+            voters: 3,
+            has_leader: true,
+            summary,
+        };
+        let stops = |cluster, superseded| {
+            let own = RunningNodeFacts {
+                cluster,
+                superseded,
+                voters: 3,
+                has_leader: false,
+                summary: own,
+            };
+            TakeoverState::default().after_round(own, &[other]).stop.is_some()
+        };
+        assert_eq!((stops(old, &none), stops(CLUSTER, &superseded)), (true, !is_copy));
+    }
+}
+
+#[test]
+fn every_answer_that_proves_nothing_leads_to_the_request_for_a_proof() {
+    let failures = [
+        HostAnswer::Denied("another secret".into()),
+        HostAnswer::Silent("no TLS".into()),
+        HostAnswer::Busy,
+        HostAnswer::Down,
+    ];
+    for has_secret in [true, false] {
+        assert!(failures.iter().all(|it| it.may_hide_successor(CLUSTER, has_secret)));
+        assert_eq!(successor(CLUSTER).may_hide_successor(CLUSTER, has_secret), !has_secret);
+        assert!(!HostAnswer::Report(report(A)).may_hide_successor(CLUSTER, has_secret));
     }
 }

@@ -3,8 +3,9 @@
 use tls::testing::CertificateAuthority;
 
 use super::super::{NAMES, Site, logs};
-use crate::common::Process;
 use crate::common::application::also_embedded;
+use crate::common::{Ports, Process};
+use crate::program::output::failed;
 
 const OTHER_SECRET: (&str, &str) = ("RAFT_CLUSTER_SECRET", "a secret that the first site lacks");
 
@@ -14,13 +15,6 @@ impl Site {
         drop(nodes);
         let settings = [more, &[("RAFT_STANDBY", "true")]].concat();
         (2..5).map(|node| self.start(node, &settings)).collect()
-    }
-
-    fn first_site_stops(&self) {
-        for node in &mut [0, 1].map(|node| self.start_at_its_site(node)) {
-            logs(node, "has superseded this one");
-        }
-        assert!(!self.run(0, &["cli", "set", "lost", "yes"]).status.success());
     }
 }
 
@@ -39,7 +33,7 @@ fn another_secret_stops_the_first_site_only_after_a_takeover() {
     site.await_no_leader();
     site.ok(2, "takeover --force --yes");
     site.secret = old;
-    site.first_site_stops();
+    site.first_site_stops(&[]);
 }
 
 #[test]
@@ -53,7 +47,38 @@ fn the_first_site_stops_for_a_successor_with_another_ca() {
     let _second = site.restart_second_site(nodes, &[]);
     site.await_key(2);
     let _new = std::mem::replace(&mut site.authority, old);
-    site.first_site_stops();
+    site.first_site_stops(&[]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_first_site_stops_for_a_successor_that_has_turned_tls_off() {
+    let (mut site, nodes, _) = Site { listed: NAMES.len(), ..Site::certified() }.start_both();
+    let nodes = site.take_over(nodes);
+    let authority = site.authority.take();
+    let _second = site.restart_second_site(nodes, &[]);
+    site.await_key(2);
+    site.authority = authority;
+    let _first = site.first_site_stops(&[]);
+    failed(&site.run(0, &["takeover", "--resume", "--yes"]), 69, "node c is running");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_successor_with_another_secret_is_found_at_a_listed_address_and_is_not_abandoned() {
+    let (site, nodes, _) = Site::two();
+    drop(site.take_over(nodes));
+    let moved = Ports::claim(1).expect("a free port");
+    let list = site.members(5).replace(&site.address(2), &moved.address(0).to_string());
+    let list = ("RAFT_CLUSTER_MEMBERS", &*list);
+    let mut successor = site.start(2, &[list, OTHER_SECRET, ("RAFT_CLIENT_PASSWORD", "another")]);
+    logs(&mut successor, "ready");
+    let _first = site.first_site_stops(&[list]);
+    for goal in ["--resume", "--force"] {
+        failed(&site.run(0, &["takeover", goal, "--yes"]), 69, "node c is running");
+    }
+    drop(successor);
+    site.ok(0, "takeover --resume --yes");
 }
 
 also_embedded![

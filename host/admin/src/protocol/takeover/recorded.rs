@@ -71,6 +71,8 @@ pub struct Recorded {
     old_hosts: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     agreed: Option<Id>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    inherited: BTreeSet<Id>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -208,6 +210,7 @@ impl From<TakeoverState> for Recorded {
             unconfirmed: unconfirmed.map(Id::from),
             old_hosts: takeover_state.old_hosts,
             agreed: agreed.map(Id::from),
+            inherited: ids(&takeover_state.inherited),
         }
     }
 }
@@ -238,6 +241,7 @@ impl From<Recorded> for TakeoverState {
             unlogged_sites: recorded.sites,
             old_hosts: recorded.old_hosts,
             agreed: recorded.agreed.map(ClusterId::from),
+            inherited: ids(&recorded.inherited),
             unconfirmed: recorded.unconfirmed.map(ClusterId::from),
         }
     }

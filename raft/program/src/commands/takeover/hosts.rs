@@ -1,10 +1,11 @@
 //! Finds the nodes of a cluster and of its successors, asks for their states, and sends them the
 //! steps of a takeover.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
+use admin::client::dialer;
 use admin::protocol::takeover::{COMMAND, EmptyState, State, arguments};
 use admin::{Reply, Unanswered};
 use client::cluster::Cluster;
@@ -19,6 +20,8 @@ use states::WallTime;
 
 /// Timeout for a node's reply. Requests to the hosts of a lost site use up all of it.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for finding out whether a host that has given no usable reply accepts connections.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time for a step, which is synced to disk.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -112,6 +115,28 @@ impl Hosts {
         }
     }
 
+    /// Returns the hosts that give a sign of life but no state, with the reasons. One that no node
+    /// knows by name is called by its address.
+    pub fn unreadable(&self) -> BTreeMap<String, String> {
+        // A failed handshake and an overloaded node look like silence, but accept the connection.
+        let is_running = |(address, why): &(String, Unanswered)| match why {
+            Unanswered::Down => false,
+            Unanswered::Silent(_) => dialer::connect(address, CONNECT_TIMEOUT).is_ok(),
+            _ => true,
+        };
+        let running = thread::scope(|scope| {
+            let spawn = |host| scope.spawn(move || is_running(host).then_some(host));
+            let calls = Vec::from_iter(self.silent.iter().map(spawn));
+            Vec::from_iter(calls.into_iter().filter_map(|it| it.join().expect("it does not panic")))
+        });
+        let describe = |(address, why): &(String, Unanswered)| {
+            let mut known = self.answers.iter().flat_map(Answer::neighbours);
+            let name = known.find(|(_, its)| *its == address).map_or(address, |(name, _)| name);
+            (name.clone(), format!("{address}: {why}"))
+        };
+        running.into_iter().map(describe).collect()
+    }
+
     /// Returns the facts about each node on which the takeover logic bases its decisions.
     pub fn facts(&self) -> Vec<Host> {
         let level = self.states().filter_map(|state| state.status.level).max();
@@ -176,11 +201,18 @@ impl Answer {
         self.host(None).is_some_and(|it| it.listed.contains(name) || it.members.contains_key(name))
     }
 
+    /// Returns the names and addresses of the hosts that the node knows.
+    fn neighbours(&self) -> Vec<(&String, &String)> {
+        match &self.node {
+            Node::Member(state) => state.neighbours().collect(),
+            Node::Empty(state) => state.listed.iter().collect(),
+        }
+    }
+
     fn addresses(&self, goal: Goal) -> Vec<String> {
         match &self.node {
-            Node::Member(state) if goal.replaces_all() => state.neighbours().collect(),
-            Node::Member(state) => state.addresses(),
-            Node::Empty(state) => state.listed.values().cloned().collect(),
+            Node::Member(state) if !goal.replaces_all() => state.addresses(),
+            _ => self.neighbours().into_iter().map(|(_, address)| address.clone()).collect(),
         }
     }
 

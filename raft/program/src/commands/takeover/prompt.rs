@@ -136,6 +136,8 @@ fn explain_takeover(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
     let taking_part = Vec::from_iter(facts.iter().filter(|host| names.contains(host.name())));
     let old = Vec::from_iter(taking_part.iter().filter(|host| host.cluster == plan.from));
     let mut lines = Vec::from_iter(old.iter().map(|host| describe(host, hosts)));
+    let others = facts.iter().filter(|it| it.cluster == plan.from && !names.contains(it.name()));
+    lines.extend(others.map(|host| describe(host, hosts) + ", and does not take part"));
     lines.push(format!(
         "a new cluster of {} starts from the data of node {}; later writes are lost",
         list(&names),
@@ -175,7 +177,7 @@ fn explain_takeover(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
     }
     lines.push(
         "the old voters keep serving until they reach the new cluster, and stop only if they have \
-         a cluster.secret: keep them shut down, or keep clients away from them"
+         a cluster.secret or peer TLS: keep them shut down, or keep clients away from them"
             .to_owned(),
     );
     lines

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use messages::{ClusterId, LogPosition, Sites};
 
+use super::liveness::followed_leader;
 use super::view::{Decision, View};
 use super::{Host, Role, Step, agreed_clock, request_step};
 use crate::lifecycle::takeover::{Plan, Request};
@@ -18,17 +19,11 @@ impl View<'_> {
         if let Some(successor) = self.successor() {
             return self.finish(successor);
         }
-        // Nodes other than standbys may name a leader that is long gone.
-        let knows = |it: &&Host| it.role() != Some(Role::Other) && it.stopped_for().is_none();
-        let is_sure = |it: &&Host| {
-            it.role() == Some(Role::Standby) || it.leader.as_deref() == Some(it.name())
-        };
-        if let Some(leader) =
-            self.old_cluster_hosts().filter(knows).filter(is_sure).find_map(|it| it.leader.as_ref())
-        {
+        let following = self.old_cluster_hosts().filter(|it| it.stopped_for().is_none());
+        if let Some((leader, follower)) = followed_leader(following) {
             return Err(format!(
-                "node {leader} is still the leader. Use `raft takeover` without --force, or stop \
-                 the voters"
+                "node {leader} is still the leader, as node {follower} reports. Use `raft \
+                 takeover` without --force, or stop the voters"
             ));
         }
         if let Some(founder) = self.founder() {
@@ -44,6 +39,7 @@ impl View<'_> {
         if let Some(step) = self.rollback_requests(&hosts)? {
             return Ok(step);
         }
+        self.refuse_survivors(&hosts)?;
         let (plan, from) = (self.plan(site, &hosts)?, self.command.cluster);
         let is_unprepared =
             |it: &&&Host| it.takeover_state.accepted_plan(from).map(|it| it.to) != Some(plan.to);

@@ -59,6 +59,13 @@ impl View<'_> {
                 && self.hosts_in(to).any(|it| replaces(it, host))
         };
         let left = self.hosts.iter().filter(is_left);
+        if let Some(name) = left.clone().find(|host| host.is_outdated).map(Host::name) {
+            return Err(format!(
+                "node {name} runs a version that is too old for cluster {:016x}. Restart it with \
+                 this version, or add --without {name}",
+                to.0
+            ));
+        }
         let join = |host: &Host| {
             let (from, votes) = (host.cluster, self.votes_in(host.name(), leader));
             let hosts = leader.addresses.clone();

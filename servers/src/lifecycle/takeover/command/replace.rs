@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use messages::{ClusterId, NodeKind};
 
+use super::liveness::followed_leader;
 use super::rejoin::replaces;
 use super::view::{Decision, View};
 use super::{Goal, Host, Role, Source, Step, join_names, request_step, roles};
@@ -104,8 +105,8 @@ impl<'a> View<'a> {
         }
         let is_own = self.command.planned == Some(plan.to);
         if let Some(leader) = self.serving_leader(plan.to) {
-            let is_wanted =
-                is_own || plan.continues_log() || !self.command.requested_nodes.is_empty();
+            let is_repeated = plan.continues_log() && !self.command.is_partial;
+            let is_wanted = is_own || is_repeated || !self.command.requested_nodes.is_empty();
             return is_wanted.then(|| self.await_all_members(leader)).transpose();
         }
         let is_new = is_own || self.hosts_in(plan.to).all(|host| !host.has_entries());
@@ -152,10 +153,8 @@ impl<'a> View<'a> {
                 leader.name()
             ));
         }
-        // A witness or a learner may name a leader that is long gone.
-        let mut voters = running.filter(|host| host.role() == Some(Role::Voter));
-        let wait = |name| Step::Wait(format!("node {name} is no longer the leader"));
-        Ok(voters.find_map(|host| host.leader.as_ref()).map(wait))
+        let wait = |(name, _)| Step::Wait(format!("node {name} is no longer the leader"));
+        Ok(followed_leader(running).map(wait))
     }
 
     /// Returns the node with the newest log of the cluster that is replaced, if any node has a log.
@@ -259,6 +258,7 @@ impl<'a> View<'a> {
         for host in hosts {
             replaced.extend((!host.is_empty).then_some(host.cluster));
             replaced.extend(host.superseded.iter().chain(&host.takeover_state.withdrawn));
+            replaced.extend(host.takeover_state.superseded_by(host.cluster));
             replaced.extend(host.stopped_for());
         }
         let accepted = hosts

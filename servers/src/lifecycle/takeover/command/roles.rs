@@ -48,6 +48,13 @@ pub(super) fn assign(
             sites[site].insert(host.name().to_owned());
         }
     }
+    // If only the standbys' site is left, all of it votes. Earlier takeovers may have given its
+    // hosts different kinds.
+    let placed = &sites[0] | &sites[1];
+    let mut known = records.iter().flatten();
+    if !known.clone().any(|it| has_voter(&it)) && known.any(|it| placed.is_subset(&it[1])) {
+        sites = [placed, BTreeSet::new()];
+    }
     if sites[0].is_empty() {
         sites = [data_nodes.map(|host| host.name().to_owned()).collect(), BTreeSet::new()];
     }

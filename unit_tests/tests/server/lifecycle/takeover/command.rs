@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use admin::protocol::takeover::{Recorded, arguments};
 use messages::LogPosition;
-use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Step};
+use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Source, Step};
 use servers::lifecycle::takeover::{Plan, Upload};
 
 use super::*;
@@ -118,6 +118,7 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
             agreed: Some(from),
             plan: Some(plan.clone()),
             unconfirmed: Some(to),
+            inherited: [from].into(),
         };
         let json = serde_json::to_string(&Recorded::from(takeover_state.clone())).unwrap();
         assert_eq!(
@@ -150,6 +151,119 @@ fn a_recovery_waits_for_a_leader_that_has_just_lost_its_majority() {
             Step::Wait(_) => assert!(waits),
             Step::Blocked(why) => assert!(!waits && why.contains("nothing to recover"), "{why}"),
             other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn first_step(goal: Goal, without: &[&str], hosts: &[Host]) -> Step {
+    let without = without.iter().map(|name| name.to_string()).collect();
+    Command::new(goal, without, hosts).expect("a cluster").next(hosts)
+}
+
+#[test]
+fn a_forced_takeover_is_refused_while_the_first_site_may_work_or_has_newer_writes() {
+    // Each case has the nodes that answer at the first site, which has the voters x, y and z.
+    type Change = fn(&mut Host);
+    let follows: Change = |host| host.leader = Some("x".into());
+    let is_newer: Change = |host| host.last.index = LogIndex(10);
+    let cases: [(&[&str], Change, &[&str], Option<&str>); 8] = [
+        (&["y"], |_| {}, &[], None),
+        (&["y"], follows, &[], Some("node x is still the leader")),
+        (&["y"], follows, &["x", "y"], Some("node x is still the leader")),
+        (&["learner"], follows, &[], Some("node x is still the leader")),
+        (&["y", "z"], |_| {}, &[], Some("a majority of the voters is running (y, z)")),
+        (&["y", "z"], |host| host.last = LogPosition::ZERO, &[], None),
+        (&["y"], is_newer, &[], Some("node y is running, and has newer writes")),
+        (&["y"], is_newer, &["y"], None),
+    ];
+    for (names, change, without, refusal) in cases {
+        let mut hosts = standbys();
+        for host in &mut hosts {
+            host.members.remove("a");
+            host.members.extend(["x", "y", "z"].map(|name| (name.to_owned(), Role::Voter)));
+            host.members.insert("learner".into(), Role::Other);
+        }
+        for name in names {
+            let mut host = hosts[0].clone();
+            host.contact.name = name.to_string();
+            change(&mut host);
+            hosts.push(host);
+        }
+        match (first_step(Goal::Force, without, &hosts), refusal) {
+            (Step::Order(_), None) => {}
+            (Step::Blocked(why), Some(words)) if why.contains(words) => {}
+            (step, _) => panic!("{names:?} {refusal:?}: {step:?}"),
+        }
+    }
+}
+
+#[test]
+fn no_command_passes_over_a_running_host_unless_that_is_left_out() {
+    let mut hosts = standbys();
+    (hosts[0].serves, hosts[0].superseded) = (true, [ClusterId(6)].into());
+    let goals =
+        [Goal::Force, Goal::Cancel, Goal::Rejoin, Goal::Resume, Goal::Restore, Goal::Recover];
+    // Node c also answers at another address.
+    let cases = [
+        ("a", None, true),
+        ("a", Some("a"), false),
+        ("h:1", Some("h:1"), false),
+        ("c", None, false),
+    ];
+    for goal in goals {
+        for (name, without, refuses) in cases {
+            let without = without.into_iter().map(str::to_owned).collect();
+            let unreadable = [(name.to_owned(), "DENIED".to_owned())].into();
+            let step =
+                Command::with_unreadable(goal, without, &hosts, unreadable).unwrap().next(&hosts);
+            let has_refused = matches!(&step, Step::Unanswered(why) if why.contains("DENIED"));
+            assert_eq!(has_refused, refuses, "{goal:?} {name}: {step:?}");
+        }
+    }
+}
+
+#[test]
+fn no_cluster_is_replaced_while_one_of_its_nodes_is_heard_but_not_found() {
+    for goal in [Goal::Force, Goal::Restore, Goal::Recover] {
+        for (id, refuses) in [(None, true), (Some(NodeId(4)), false)] {
+            let mut hosts = standbys();
+            hosts[0].unknown_callers = [(NodeId(4), "d:17001".to_owned())].into();
+            hosts[1].id = id;
+            let step = first_step(goal, &["a"], &hosts);
+            let has_refused = matches!(&step, Step::Unanswered(why) if why.contains("d:17001"));
+            assert_eq!(has_refused, refuses, "{goal:?}: {step:?}");
+        }
+    }
+}
+
+#[test]
+fn a_restore_without_the_voters_lets_the_whole_second_site_vote() {
+    let mut hosts = standbys();
+    hosts.iter_mut().for_each(|host| host.uploads = Some(BTreeSet::new()));
+    for kinds in [[NodeKind::Data, NodeKind::Standby], [NodeKind::Standby; 2], [NodeKind::Data; 2]]
+    {
+        hosts.iter_mut().zip(kinds).for_each(|(host, kind)| host.kind = kind);
+        let mut command = Command::new(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
+        command.set_source(Source { cluster: CLUSTER, ..Source::default() });
+        let Step::Upload(plan, _) = command.next(&hosts) else { panic!("no plan") };
+        assert_eq!(Vec::from_iter(plan.voters.iter().map(|it| &*it.name)), ["b", "c"]);
+    }
+}
+
+#[test]
+fn a_node_that_is_too_old_for_the_successor_does_not_rejoin() {
+    for is_outdated in [true, false] {
+        let mut hosts = standbys();
+        hosts[0] = Host {
+            cluster: SUCCESSOR,
+            superseded: [CLUSTER].into(),
+            serves: true,
+            ..hosts[0].clone()
+        };
+        hosts[1].is_outdated = is_outdated;
+        match first_step(Goal::Rejoin, &[], &hosts) {
+            Step::Blocked(why) => assert!(is_outdated && why.contains("too old"), "{why}"),
+            step => assert!(!is_outdated && matches!(step, Step::Order(_)), "{step:?}"),
         }
     }
 }
