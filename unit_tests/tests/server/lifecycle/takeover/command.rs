@@ -186,7 +186,8 @@ fn a_forced_takeover_is_refused_while_the_first_site_may_work_or_has_newer_write
     type Change = fn(&mut Host);
     let follows: Change = |host| host.leader = Some("x".into());
     let is_newer: Change = |host| host.last.index = LogIndex(10);
-    let cases: [(&[&str], Change, &[&str], Option<&str>); 8] = [
+    type Names = &'static [&'static str];
+    let cases: [(Names, Change, Names, Option<&str>); 8] = [
         (&["y"], |_| {}, &[], None),
         (&["y"], follows, &[], Some("node x is still the leader")),
         (&["y"], follows, &["x", "y"], Some("node x is still the leader")),
