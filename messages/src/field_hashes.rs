@@ -63,7 +63,7 @@ impl FieldPath {
     /// Returns the place of the field whose name has this [`hash_bytes`].
     #[must_use]
     pub fn field(self, name: u64) -> FieldPath {
-        if self.length == MAX_PATH_LENGTH {
+        if self.is_folded() {
             return self.at(name);
         }
         let path = (mix(self.path.into(), name) as u32).max(ROOT + 1);
@@ -74,6 +74,11 @@ impl FieldPath {
     #[must_use]
     pub fn at(self, key: u64) -> FieldPath {
         FieldPath { context: mix(self.context, key), ..self }
+    }
+
+    /// Returns whether this place is so deep that all fields within it share its path.
+    pub fn is_folded(self) -> bool {
+        self.length == MAX_PATH_LENGTH
     }
 
     /// Returns the hash of the path, as in [`FieldHash::path`].
@@ -106,7 +111,9 @@ impl FieldHashes {
     /// Adds a value by its hash, which must be zero if the value is empty.
     pub fn add(&mut self, place: FieldPath, value: u64) {
         let FieldPath { path, is_default, .. } = place;
-        let hash = if value == 0 { 0 } else { place.hash(value) };
+        // A new field that shares its path with others must not change their hash.
+        let is_ignored = value == 0 || (is_default && place.is_folded());
+        let hash = if is_ignored { 0 } else { place.hash(value) };
         self.add_field(FieldHash { path, hash, is_default: is_default || value == 0 });
     }
 

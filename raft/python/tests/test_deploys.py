@@ -347,3 +347,51 @@ def test_check_deploy_reads_dictionaries_and_queues(site: Site, place: str) -> N
     changing("dataclass", email="")
     with pytest.raises(AssertionError, match='"users": .* has no field mail'):
         check_deploy(Store, site.options(0)["data"])
+
+
+def shared_name(is_new: bool) -> object:
+    refund = raft.register(dataclasses.make_dataclass("Refund", [("note", str, "")]))
+    deposit = changing("dataclass", note="") if is_new else changing("dataclass")
+    return [deposit(a=5), refund()]
+
+
+def deep_tree(is_new: bool) -> object:
+    branch = changing("dataclass", limit=100) if is_new else changing("dataclass")
+    tree = None
+    for _ in range(20):
+        tree = branch(a=tree)
+    return tree
+
+
+def private_attributes(is_new: bool) -> object:
+    body = {"__module__": __name__, "_first": 1} | ({"_second": 2} if is_new else {})
+    return raft.register(type("Changing", (pydantic.BaseModel,), body))()
+
+
+@pytest.mark.parametrize("make", [shared_name, deep_tree, private_attributes])
+def test_an_added_field_is_no_difference_wherever_it_is(
+    site: Site, make: Callable[[bool], object]
+) -> None:
+    def release(version: int, fee: int) -> Any:
+        value = make(version == 2)
+
+        def pay(self: Any) -> None:
+            self.kept, self.fees = value, {fee}
+
+        return type("Bank", (raft.Replicated,), {"pay": raft.command(pay)}, version=version)
+
+    # The set prevents the snapshot at the stop, so the next release replays the command.
+    with site.start(release(1, 1)) as node:
+        node.call.pay()
+    for fee, verdict in (1, "cannot be written as a snapshot"), (5, "another state"):
+        with pytest.raises(AssertionError, match=verdict):
+            check_deploy(release(2, fee), site.options(0)["data"])
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_float_holds_its_default_if_that_is_an_equal_integer(kind: str) -> None:
+    same, other = (stored(changing(kind, b=0)(a=1, b=value)) for value in (0.0, 0.5))
+    changing(kind)
+    assert _native.decode(same).a == 1
+    with pytest.raises(TypeError, match="has no field b"):
+        _native.decode(other)

@@ -31,11 +31,20 @@ struct Field {
 struct Collector {
     fields: BTreeMap<u32, Field>,
     names: Vec<&'static str>,
+    /// Some fields are so deep that they share a path, whose hash a new field would change.
+    has_folded_path: bool,
+}
+
+impl Collector {
+    fn is_usable(&self) -> bool {
+        self.fields.len() <= MAX_PATHS && !self.has_folded_path
+    }
 }
 
 impl Sink for Collector {
     fn add(&mut self, place: FieldPath, value: u64) {
-        if self.fields.len() > MAX_PATHS {
+        self.has_folded_path |= place.is_folded();
+        if !self.is_usable() {
             return;
         }
         let new = || Field { name: self.names.join("."), hash: 0, is_default: true };
@@ -55,7 +64,7 @@ impl Sink for Collector {
 }
 
 impl StoredFields {
-    /// Returns the hashes of a state, unless it cannot be serialized or has too many paths.
+    /// Returns the hashes of a state, unless it cannot be serialized, or is too wide or too deep.
     pub fn of(state: &impl Serialize) -> Option<StoredFields> {
         StoredFields::with_order(state, Order::HeldLists)
     }
@@ -63,7 +72,7 @@ impl StoredFields {
     fn with_order(state: &impl Serialize, order: Order) -> Option<StoredFields> {
         let mut collector = Collector::default();
         catch(|| field_hashes::hash(state, FieldPath::ROOT, order, &mut collector)).ok()?.ok()?;
-        (collector.fields.len() <= MAX_PATHS).then_some(StoredFields(collector.fields))
+        collector.is_usable().then_some(StoredFields(collector.fields))
     }
 
     /// Marks the fields that are as in the program's initial state.

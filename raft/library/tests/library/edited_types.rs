@@ -187,6 +187,15 @@ async fn a_program_that_keeps_all_values_may_change_their_types() {
 }
 
 #[tokio::test]
+async fn a_deep_state_may_gain_a_field_but_not_lose_one() {
+    type Four<T> = Old<Old<Old<Old<T>>>>;
+    type Deep<T> = Four<Four<Four<Four<T>>>>;
+    load::<_, Deep<Both<u32, Mode>>>(Deep::<Old<u32>>::default()).await.unwrap();
+    let renamed = load::<_, Deep<New<u32>>>(Deep::<Old<Mode>>::default()).await;
+    assert_contains(renamed.unwrap_err(), "no place");
+}
+
+#[tokio::test]
 async fn a_field_of_any_type_may_be_deleted_once_it_holds_its_default() {
     async fn delete<T: Data>(old: T) -> Result<(), String> {
         load::<_, New<u32>>(Both { old, new: 7 }).await

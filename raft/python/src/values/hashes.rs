@@ -13,6 +13,8 @@ const ELEMENTS: u64 = 1;
 /// Size up to which a shared container is hashed by its content at each reference, in bytes. A constant
 /// that commands store is one object until a restart, and may be two afterwards.
 const MAX_COPIED: usize = 1 << 10;
+/// The field in which `_records.py` stores the private attributes of a pydantic model, as a dict.
+const PRIVATE_ATTRIBUTES: &[u8] = b"__private__";
 
 /// Placeholder hashes for values that have no hash of their own. Python distinguishes empty values
 /// by their types.
@@ -39,7 +41,7 @@ pub fn of_state(bytes: &[u8]) -> FieldHashes {
     let mut walker = Walker::new(bytes, &mut hashes, true);
     walker.containers.push(None); // the attributes
     walker.hashes.add(FieldPath::ROOT, 0);
-    let walked = walker.fields(FieldPath::ROOT, MAX_STATE_DEPTH + 1, &[]);
+    let walked = walker.fields(FieldPath::ROOT, MAX_STATE_DEPTH + 1, 0, &[]);
     walked.map(|()| hashes).unwrap_or_default()
 }
 
@@ -147,9 +149,10 @@ impl<'a, 'h> Walker<'a, 'h> {
             Some((SET | FROZENSET, _)) => self.items(place, depth, length - 1, Token::Set),
             Some((DATACLASS | RECORD, name)) => self.container(whole, |walker| {
                 walker.objects += 1;
-                walker.hashes.add(place, hash_bytes(name));
+                let class = hash_bytes(name);
+                walker.hashes.add(place, class);
                 let defaults = if length == 3 { walker.marks()? } else { Vec::new() };
-                walker.fields(place, depth, &defaults)
+                walker.fields(place, depth, class, &defaults)
             }),
             _ => {
                 self.rest = items;
@@ -192,7 +195,15 @@ impl<'a, 'h> Walker<'a, 'h> {
         (0..decode::read_array_len(&mut self.rest).ok()?).map(|_| text(&mut self.rest)).collect()
     }
 
-    fn fields(&mut self, place: FieldPath, depth: usize, defaults: &[&[u8]]) -> Option<()> {
+    /// Walks the fields of an object. The hash of its `class` is part of their paths, so that a new
+    /// field does not change the hash of another class's field with the same name.
+    fn fields(
+        &mut self,
+        place: FieldPath,
+        depth: usize,
+        class: u64,
+        defaults: &[&[u8]],
+    ) -> Option<()> {
         (0..decode::read_map_len(&mut self.rest).ok()?).try_for_each(|_| {
             let name = text(&mut self.rest)?;
             if name.is_empty() {
@@ -201,11 +212,22 @@ impl<'a, 'h> Walker<'a, 'h> {
                 let mut walker = Walker::new(self.rest, &mut ignored, false);
                 return walker.value(place, depth).map(|()| self.rest = walker.rest);
             }
-            let place = place.field(hash_bytes(name));
+            let place = place.field(hash_bytes(name) ^ class);
+            if name == PRIVATE_ATTRIBUTES && decode::read_map_len(&mut { self.rest }).is_ok() {
+                return self.private_attributes(place, depth.checked_sub(1)?);
+            }
             self.value(
                 if defaults.contains(&name) { place.holding_default() } else { place },
                 depth,
             )
+        })
+    }
+
+    /// Walks a dict of attributes as fields, since a program may add to them.
+    fn private_attributes(&mut self, place: FieldPath, depth: usize) -> Option<()> {
+        self.container(self.rest, |walker| {
+            walker.objects += 1;
+            walker.fields(place, depth, 0, &[])
         })
     }
 }

@@ -1,7 +1,7 @@
 //! How the instances of a registered class are stored, prepared so that encoding is fast.
 
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyFrozenSet, PyList, PySet, PyString, PyTuple, PyType};
+use pyo3::types::{PyDict, PyFloat, PyFrozenSet, PyInt, PyList, PySet, PyString, PyTuple, PyType};
 
 /// The stored form of a dataclass, a named tuple or a pydantic model. `_records.py` describes it.
 #[pyclass(frozen)]
@@ -36,7 +36,10 @@ impl Field {
     /// Returns whether the field would get this value if it were not stored.
     pub fn is_default(&self, value: &Bound<'_, PyAny>) -> PyResult<bool> {
         let equals = |default: &Bound<'_, PyAny>| {
-            Ok(value.get_type().is(default.get_type()) && value.eq(default)?)
+            // Validation turns the default of `discount: float = 0` into a float.
+            let is_widened =
+                value.is_exact_instance_of::<PyFloat>() && default.is_exact_instance_of::<PyInt>();
+            Ok((is_widened || value.get_type().is(default.get_type())) && value.eq(default)?)
         };
         match &self.default.factory {
             None => equals(self.default.constant.bind(value.py())),

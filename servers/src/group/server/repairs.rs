@@ -202,6 +202,10 @@ impl<M: StateMachine> Server<M> {
             return None;
         };
         let difference = self.applier.describe_difference()?;
-        Some(format!("{difference}; {why}. The data is unchanged: start the previous program"))
+        Some(format!(
+            "{difference}; {why}. The data is unchanged: start the previous program. If the \
+             program is the same, a command is not deterministic: correct it, and start once with \
+             `accept_differences`"
+        ))
     }
 }
