@@ -363,6 +363,7 @@ fn check_config_reads_the_env_files_of_all_services() {
         ("FOLLOW_URL=redis://old.example:6379\nRAFT_AT=a.example\n", 0, "describes no node"),
         ("BACKUP_TO=s3:bucket # off site\n", 64, "a comment would become part of the value"),
         (node, 0, "node.standalone = true"),
+        ("RAFT_NAME=a\nRAFT_TLS_CLIENT=required\nAWS_REGION=x\n", 64, "RAFT_TLS_CLIENT"),
         (&format!("{node}OPTIONS=--peer-listen 0.0.0.0:16379\n"), 0, "OPTIONS are not checked"),
     ] {
         fs::write(&file, text).expect("the file");

@@ -179,3 +179,24 @@ fn the_doctor_names_the_node_whose_settings_differ() {
     });
     assert_eq!(said.matches("settings-differ").count(), 1, "{said}");
 }
+
+#[test]
+fn the_doctor_compares_protected_mode_only_without_a_password() {
+    for has_password in [false, true] {
+        let mut cluster = Cluster::bootstrap(3, &[]);
+        cluster.set(2, "RAFT_CLIENT_PROTECTED", "false");
+        cluster.set(2, "RAFT_CLIENT_SENTINEL_NAME", "other");
+        if has_password {
+            (1..=3).for_each(|node| cluster.set(node, "RAFT_CLIENT_PASSWORD", "hush"));
+        }
+        cluster.start_all();
+        let said = await_some("the findings of all nodes", || {
+            let mut doctor = raft();
+            doctor.envs(has_password.then_some(("RAFT_PASSWORD", "hush")));
+            let output = doctor.args(["doctor", "--at", &cluster.address(1)]).output().unwrap();
+            let said = String::from_utf8(output.stdout).unwrap();
+            said.contains("on nodes 1, 3").then_some(said)
+        });
+        assert_eq!(said.contains("client.protected is false on node 2"), !has_password, "{said}");
+    }
+}

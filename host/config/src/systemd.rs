@@ -86,8 +86,17 @@ pub fn is_for_other_service(text: &str) -> bool {
     let lines = || file::lines(text).map(|(_, line)| exported(line).unwrap_or(line));
     let has =
         |prefixes: &[&str]| lines().any(|it| prefixes.iter().any(|name| it.starts_with(name)));
+    let of_a_node = [
+        "RAFT_CLIENT_",
+        "RAFT_DATA",
+        "RAFT_NAME",
+        "RAFT_STANDALONE",
+        "RAFT_STANDBY",
+        "RAFT_WITNESS",
+    ];
     has(&OTHER_PREFIXES)
-        && !has(&["[", OPTIONS, MEMBERS_VARIABLE, CONFIG_VARIABLE, "RAFT_STANDALONE"])
+        && !has(&["[", OPTIONS, MEMBERS_VARIABLE, CONFIG_VARIABLE])
+        && !has(&of_a_node)
 }
 
 /// Returns the assignments of a text in their order, or an error for the first line that is misread.

@@ -309,7 +309,7 @@ pub trait StateMachine: Send {
     }
 
     /// Returns whether a reply says that its command was refused before it did its work. The time
-    /// of such a command does not make its [kind](Self::command_kind) count as quick.
+    /// of a refused script does not make its [kind](Self::command_kind) count as quick.
     fn is_refusal(&self, _reply: &[u8]) -> bool {
         false
     }

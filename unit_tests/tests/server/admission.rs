@@ -203,17 +203,19 @@ fn the_writes_of_a_node_that_revokes_nothing_are_appended_in_order() {
 }
 
 #[test]
-fn a_quick_refusal_does_not_make_a_kind_light() {
-    let refused = "script 0 refused";
+fn a_quick_refusal_makes_a_kind_light_unless_it_is_a_script() {
+    let refused = "eval 0 refused";
     for (known, admitted) in [
         (&[refused][..], 1),
-        (&["script 100", refused, refused], 1),
-        (&["script 0", "script 1000 refused"], 1),
-        (&["script 0", refused], 50),
+        (&["eval 100", refused, refused], 1),
+        (&["eval 0", "eval 1000 refused"], 1),
+        (&["eval 0", refused], 50),
     ] {
         let mut cluster = stalled_after(known);
-        assert_eq!(burst(&mut cluster, 1, "script 100", 50).0, admitted, "after {known:?}");
+        assert_eq!(burst(&mut cluster, 1, "eval 100", 50).0, admitted, "after {known:?}");
     }
+    let mut cluster = stalled_after(&["set 0 refused"]);
+    assert_eq!(burst(&mut cluster, 1, "set 0", 50).0, 50);
 }
 
 #[test]

@@ -81,7 +81,11 @@ impl<B: Backend> Connection<B> {
             && access_control.has_never_fetched_users()
             && !access_control.mirror.has_users()
             && !access_control.is_locked();
-        if matches!(outcome, Outcome::Refused(NodeRefusal::WrongData))
+        let is_withheld = matches!(outcome, Outcome::Refused(NodeRefusal::WrongData));
+        if is_withheld && is_uninformed && policy == FetchPolicy::ForRecovery {
+            return Ok(UsersFetch::Failed(USERS_ARE_UNKNOWN_ERROR.to_vec()));
+        }
+        if is_withheld
             && !is_uninformed
             && !access_control
                 .requires_fetch(policy, &Status { leader: None, ..self.backend.status() })

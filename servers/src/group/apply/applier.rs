@@ -112,7 +112,7 @@ struct Progress {
     outcome: Option<EntryOutcome>,
     /// Time spent applying the entry so far.
     took: Micros,
-    /// The places of the items that the state machine has refused, in ascending order.
+    /// The places of the scripts that the state machine has refused, in ascending order.
     refused: Vec<usize>,
 }
 
@@ -449,7 +449,9 @@ impl<M: StateMachine> Applier<M> {
                     let reply = &mut self.replies.buffer;
                     let (state, begin) = ((&mut self.machine, &mut self.sessions), reply.len());
                     apply_item(state, at, item, reply, &mut self.changes, &mut progress.outcome);
-                    if self.machine.is_refusal(&reply[begin..]) {
+                    if self.machine.is_refusal(&reply[begin..])
+                        && item.command().is_some_and(|it| self.machine.runs_script(it))
+                    {
                         progress.refused.push(at.place);
                     }
                     progress.items += 1;

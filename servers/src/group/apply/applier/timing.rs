@@ -21,7 +21,8 @@ impl<M: StateMachine> Applier<M> {
         match (done, &mut self.progress) {
             (Some(done), _) if done.items > 0 => {
                 took.0 += done.took.0;
-                // A quick refusal says nothing about what the command costs when it runs.
+                // A quick refusal says nothing about what a script costs when it runs. Other commands
+                // count, or a full store would admit their refusals only one at a time.
                 let skipped = if costs.is_light(took) { &done.refused[..] } else { &[] };
                 let items = items_of(entry).iter().enumerate();
                 let commands = items
