@@ -246,11 +246,10 @@ fn envelope(envelope: &Envelope) -> Tree {
                 (Number(forward.batch_number), Number(forward.lowest_pending_batch));
             let short =
                 kind(2, [number, leader_term, operations, first, takes_parts, batch, floor]);
-            extended(
-                short,
-                forward.directory_generation.0 > 0,
-                [Number(forward.directory_generation.0)],
-            )
+            let (generation, revoked_below) =
+                (forward.directory_generation.0, forward.revoked_below);
+            let longer = extended(short, generation > 0 || revoked_below > 0, [Number(generation)]);
+            extended(longer, revoked_below > 0, [Number(revoked_below)])
         }
         Content::ForwardReply(reply) => {
             let outcome = match &reply.outcome {
