@@ -7,6 +7,7 @@ mod bgsave;
 pub mod client_list;
 pub mod encryption;
 mod latency_spikes;
+mod leadership;
 mod link;
 pub mod login;
 mod memory;
@@ -67,10 +68,6 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// Pause after a connection could not be accepted, for example because no file descriptor is free.
 pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// How long a request for the leader's address waits for an election. Most elections take
-/// milliseconds, while a client that finds no leader fails its command or sleeps for a second.
-const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
 /// State that all connections share.
 pub struct RedisServer {
@@ -388,24 +385,6 @@ impl RedisServer {
         self.refused.get()
     }
 
-    /// Returns the refusal for a client whose last request failed at `gave_up`. Returns `None` if a
-    /// leader has been known since then, or if a reachable majority may soon elect one.
-    pub(crate) fn no_leader_refusal(
-        &self,
-        gave_up: Time,
-        status: impl FnOnce() -> Status,
-    ) -> Option<Outcome> {
-        let since = self.leaderless_since.get().filter(|since| gave_up >= *since)?;
-        let mut peers = status().peers;
-        peers.retain(|peer| self.kind_of(peer.id).can_vote());
-        let own = usize::from(self.kind().can_vote());
-        // The count includes this node, so it is at least one, also on a node that does not vote.
-        let (heard, members) =
-            ((own + self.reachable_peers(&peers).count()).max(1), own + peers.len());
-        let Micros(waited) = (self.settings.clock)() - since;
-        (2 * heard <= members).then_some(Outcome::NoLeader { waited, heard, members })
-    }
-
     /// Iterates over the peers that this node has recently heard from.
     pub(crate) fn reachable_peers<'a>(
         &self,
@@ -434,41 +413,6 @@ impl RedisServer {
         let configured = self.settings.members.clone().into_iter().map(name).collect();
         let has_data = self.has_data(|| status.clone());
         View { status, configured, unavailable: self.settings.unavailable, has_data }
-    }
-
-    pub(crate) fn is_leader_known(&self) -> bool {
-        self.leaderless_since.get().is_none()
-    }
-
-    /// Records whether the leader is another node.
-    pub fn set_replica(&self, is_replica: bool) {
-        self.is_replica.set(is_replica);
-    }
-
-    /// Records whether a leader is known.
-    pub fn set_leader_known(&self, led: bool) {
-        let since = self.leaderless_since.get().unwrap_or_else(self.settings.clock);
-        self.leaderless_since.set((!led).then_some(since));
-        if led {
-            self.election_wait_deadline.set(None);
-            self.leader_elected.notify_waiters();
-        }
-    }
-
-    /// Waits briefly for an election if there is no leader to send clients to.
-    pub(crate) async fn await_election(&self, status: impl Fn() -> Status) {
-        let until =
-            self.election_wait_deadline.get().unwrap_or_else(|| Instant::now() + ELECTION_WAIT);
-        let mut presence = self.presence.clone();
-        while self.topology(&status()).master().is_none() {
-            self.election_wait_deadline.set(Some(until));
-            tokio::select! {
-                () = self.leader_elected.notified() => {}
-                Ok(()) = presence.changed() => {}
-                () = tokio::time::sleep_until(until) => return,
-            }
-        }
-        self.election_wait_deadline.set(None);
     }
 
     /// Accepts no more connections, and closes each one as soon as its batch in flight is answered.

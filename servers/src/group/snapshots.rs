@@ -9,6 +9,7 @@ mod failure_backpressure;
 mod idle_detection;
 mod obsolete;
 mod receiving;
+mod scrubbing;
 pub mod sending;
 pub mod turns;
 mod witness_snapshots;
@@ -25,9 +26,8 @@ use crate::group::background::BackgroundTask;
 use crate::group::settings::ServerSettings;
 use crate::machine::StateMachine;
 use crate::os::log::warn;
-use crate::storage::format::snapshot;
+use crate::storage::Job;
 use crate::storage::snapshot_files::{SnapshotResult, Whole};
-use crate::storage::{Damage, Job};
 
 pub(crate) use self::chunks::{Part, TaggedChunks, next_database_chunk, witness_file};
 pub use self::chunks::{
@@ -39,6 +39,7 @@ use self::failure_backpressure::WriteRateLimit;
 use self::idle_detection::IdleDetector;
 use self::obsolete::ObsoleteFiles;
 use self::receiving::SnapshotReceiver;
+use self::scrubbing::FileIntegrity;
 use self::sending::SnapshotSender;
 use self::turns::{MemberRank, SnapshotTurns};
 use self::witness_snapshots::CompactionPoints;
@@ -112,20 +113,6 @@ impl<M: StateMachine> SnapshotState<M> {
             is_apply_paused_for_memory: false,
         }
     }
-}
-
-/// Whether the newest snapshot's file is believed to be intact.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum FileIntegrity {
-    /// There is no sign that the file is corrupt.
-    #[default]
-    Intact,
-    /// The file must be scrubbed (read back and verified), which has not started yet.
-    NeedsScrub,
-    /// A background task is reading the file to verify it.
-    Scrubbing,
-    /// The file is corrupt, and must be replaced by a new snapshot of the in-memory state.
-    Damaged,
 }
 
 /// Tracks this node's newest installed snapshot, and decides when to take the next one.
@@ -301,51 +288,6 @@ impl LocalSnapshots {
     /// Returns whether a snapshot has been started and is not installed yet.
     pub fn is_in_progress(&self) -> bool {
         self.pending.is_some()
-    }
-
-    /// Returns whether the newest snapshot's file is neither corrupt nor awaiting verification.
-    pub fn is_file_intact(&self) -> bool {
-        self.file_integrity == FileIntegrity::Intact
-    }
-
-    /// Requests that the newest snapshot's file, if any, be read back and checked for corruption.
-    pub fn request_scrub(&mut self) {
-        if self.is_file_intact() && self.newest.is_some() {
-            self.file_integrity = FileIntegrity::NeedsScrub;
-        }
-    }
-
-    /// Returns the task that verifies the newest snapshot's file, if that has been requested.
-    pub fn start_requested_scrub(&mut self) -> Option<BackgroundTask> {
-        (self.file_integrity == FileIntegrity::NeedsScrub).then(|| {
-            self.file_integrity = FileIntegrity::Scrubbing;
-            BackgroundTask::Scrub(Some(self.newest_position()))
-        })
-    }
-
-    /// Handles the result of a corruption check of the snapshot at `only`, or of all files. Marks
-    /// the newest snapshot for replacement if it is damaged. Returns a task that deletes damaged
-    /// older ones.
-    pub fn on_scrub_finished(
-        &mut self,
-        only: Option<LogPosition>,
-        damaged: Vec<(LogPosition, Damage)>,
-    ) -> Option<BackgroundTask> {
-        let newest = self.newest_position();
-        if only == Some(newest) && self.file_integrity == FileIntegrity::Scrubbing {
-            self.file_integrity = FileIntegrity::Intact;
-        }
-        let mut older = Vec::new();
-        for (position, damage) in damaged {
-            if position.index < newest.index {
-                warn!("{damage}; removing it, because a newer snapshot exists");
-                older.push(snapshot::name(position));
-            } else if position == newest && self.file_integrity != FileIntegrity::Damaged {
-                warn!("{damage}; replacing it with a new snapshot of the in-memory state");
-                self.file_integrity = FileIntegrity::Damaged;
-            }
-        }
-        (!older.is_empty()).then_some(BackgroundTask::Remove(older))
     }
 
     pub fn take_error(&mut self) -> Option<SnapshotError> {

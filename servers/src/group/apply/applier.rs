@@ -11,6 +11,7 @@ mod finished;
 mod items;
 mod on_disk;
 mod outcomes;
+mod proposals;
 mod reads;
 mod replayed_entries;
 mod replies;
@@ -19,8 +20,7 @@ mod timing;
 use std::collections::{BTreeMap, VecDeque};
 
 use messages::{
-    Boot, Entry, Level, LogIndex, LogPosition, LogTime, NodeId, Operation, Payload, SnapshotMeta,
-    Term,
+    Boot, Entry, Level, LogIndex, LogTime, NodeId, Operation, Payload, SnapshotMeta, Term,
 };
 use states::{Log, Micros, RequestId};
 
@@ -290,18 +290,6 @@ impl<M: StateMachine> Applier<M> {
         &self.sessions
     }
 
-    /// Lets a request wait for its entry, which was appended at `position`. Its result is known
-    /// when an entry is applied at that index.
-    pub fn wait_for(&mut self, position: LogPosition, id: RequestId) {
-        let before = self.proposals.insert((position.index, position.term), id);
-        assert!(before.is_none(), "one proposal at a position");
-    }
-
-    /// Forgets the request that waits for the entry at `position`. The entry is still applied.
-    pub fn forget_proposal(&mut self, position: LogPosition) {
-        self.proposals.remove(&(position.index, position.term));
-    }
-
     /// Returns the number of proposals and of reads that wait.
     pub fn waiting(&self) -> (usize, usize) {
         (self.proposals.len(), self.reads.len())
@@ -468,36 +456,5 @@ impl<M: StateMachine> Applier<M> {
                 *left = 0;
             }
         }
-    }
-
-    /// Marks the entry at `position` as applied. Completes all proposals that waited at its index,
-    /// and the local request `own`, whose batch the entry holds.
-    fn complete_proposals(
-        &mut self,
-        position: LogPosition,
-        mut own: Option<RequestId>,
-        is_repeated: bool,
-        finished: &mut Vec<FinishedRequest>,
-    ) {
-        self.applied = position.index;
-        while let Some(first) = self.proposals.first_entry() {
-            let (index, term) = *first.key();
-            if index > position.index {
-                break;
-            }
-            let id = first.remove();
-            finished.push(match term == position.term {
-                true if is_repeated => FinishedRequest::Repeated { id, position },
-                true => {
-                    own.take_if(|own| *own == id);
-                    FinishedRequest::Applied { id, position, replies: self.replies.take() }
-                }
-                false => FinishedRequest::Replaced { id },
-            });
-        }
-        if let Some(id) = own {
-            finished.push(FinishedRequest::Applied { id, position, replies: self.replies.take() });
-        }
-        self.replies.clear();
     }
 }
