@@ -93,6 +93,8 @@ pub struct Driver<M> {
     client_batch_arrivals: Vec<(Time, usize)>,
     /// The role, term and leader that were last reported.
     last_reported_leadership: Leadership,
+    /// Whether the transport tells the nodes that it calls that this cluster has a leader.
+    announces_leader: bool,
     /// When the node's status was last published, and the applied index at that time.
     last_status_publish: (Time, LogIndex),
     /// Whether the node's status has changed since it was last published, so that a later iteration
@@ -131,6 +133,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             events: Vec::new(),
             client_batch_arrivals: Vec::new(),
             last_reported_leadership,
+            announces_leader: false,
             last_status_publish: Default::default(),
             is_status_stale: false,
             admin_requests: PendingAdminRequests::default(),

@@ -11,7 +11,7 @@ use console::text;
 use messages::LogPosition;
 
 use super::archive_reader::Archive;
-use super::recovery::SurvivingNode;
+use super::recovery::{ReportFn, SurvivingNode};
 use crate::output::{with_unchanged_note, without_unchanged_note};
 use crate::selection::until::Until;
 use crate::storage::place::Place;
@@ -22,6 +22,7 @@ pub fn compare<'a>(
     chosen: &SurvivingNode,
     reports: impl IntoIterator<Item = &'a ArchiveStatus>,
     until: Option<Until>,
+    say: ReportFn,
 ) -> Result<Vec<String>, Failure> {
     let (cluster, last) = (format!("{:016x}", chosen.cluster.0), chosen.last);
     // A time after the end of the log does not show that the operator knows of later writes.
@@ -31,6 +32,8 @@ pub fn compare<'a>(
     let own = reports.into_iter().filter(|report| report.cluster == cluster);
     let mut unread = Vec::new();
     for name in BTreeSet::from_iter(own.map(|report| &report.place)) {
+        // A store that accepts connections without answering blocks the read for minutes.
+        say(text::plain(&format!("reading the archive {name}; to skip it, add --until {last}")))?;
         match last_entry(name) {
             Ok(end) if end > last => {
                 let text = text::plain(&format!(

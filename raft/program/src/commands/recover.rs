@@ -31,7 +31,8 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     let reports = survivors.iter().filter_map(|node| ArchiveStatus::stored_in(node.directory));
     // The directories may have been copied to a host without access to the archive, and they are
     // left as they are.
-    for unread in archive_end::compare(chosen, &Vec::from_iter(reports), options.until)? {
+    let reports = Vec::from_iter(reports);
+    for unread in archive_end::compare(chosen, &reports, options.until, &mut print::line)? {
         print::line(format_args!("warning: {unread}"))?;
     }
     if options.change.plan {

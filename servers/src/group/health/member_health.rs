@@ -119,8 +119,8 @@ pub struct SelfCheck {
     /// From a leader at level 11, the members that it has heard, but that do not answer it. Such a
     /// process may be a replaced one that nobody calls any more.
     pub one_way: BTreeSet<NodeId>,
-    /// The nodes that this one hears, but that are no members, with the addresses that they have
-    /// announced.
+    /// The nodes that this one hears, and that have joined in a membership that it lacks, with the
+    /// addresses that they have announced.
     pub unknown_callers: BTreeMap<NodeId, String>,
     /// The versions of an embedding application.
     pub versions: Versions,

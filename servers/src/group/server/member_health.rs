@@ -34,7 +34,11 @@ impl<M: StateMachine> Server<M> {
             let counted = self.health.handshake.last_counted(node)?.incarnation;
             (counted < self.peers.incarnation(node)?).then_some((node, counted))
         });
-        let unknown = self.heard_peers().filter(|it| !replica.membership().is_member(it.node));
+        // A removed node announces an older membership, or none, and has no newer writes.
+        let members = replica.membership();
+        let unknown = self.peers.addresses().filter(|(node, _, version)| {
+            *version > members.version && !members.is_member(*node) && self.hears(*node, REPORT_GAP)
+        });
         let is_verified = self.applier.is_trusted() && !self.holds_commands();
         let is_verified = is_verified.then_some(()).ok_or(UnhealthyReason::Unverified);
         SelfCheck {
@@ -45,7 +49,7 @@ impl<M: StateMachine> Server<M> {
             emptied_ago: emptied_ago.collect(),
             counted_incarnations: counted_incarnations.collect(),
             one_way: replica.membership().all().filter(|node| self.is_one_way(*node)).collect(),
-            unknown_callers: unknown.map(|it| (it.node, it.addresses.join(" or "))).collect(),
+            unknown_callers: unknown.map(|(node, at, _)| (node, at.join(" or "))).collect(),
             versions: self.versions(),
             kind: self.kind(),
             roles: Arc::clone(replica.log().roles()),

@@ -15,6 +15,11 @@ impl<M: StateMachine> Server<M> {
         self.settings.is_detached = is_detached;
     }
 
+    /// Returns whether this node ignores the other members.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.settings.is_detached
+    }
+
     /// On a leader, records the time of the oldest entry that each standby lacks. If that entry was
     /// evicted from memory or precedes this term, the last recorded time is kept. A new leader
     /// starts with the time at which it last heard from the standby.

@@ -2,7 +2,7 @@
 //! stopped. An old node asks only its own members, so it would never find a successor at new
 //! addresses.
 
-use super::TakeoverState;
+use super::{RunningNodeFacts, TakeoverState};
 use crate::lifecycle::probe_round::ProbeRound;
 use crate::lifecycle::{Action, Context, HostAnswer, Report};
 
@@ -24,8 +24,10 @@ impl Context {
         round: &ProbeRound,
     ) -> bool {
         let takeover_state = &self.settings.takeover_state;
+        let summary = &takeover_state.summary(own.cluster, own.last);
+        let facts = RunningNodeFacts { summary, ..super::neighbour(own, own.leader.is_some()) };
         let may_serve = |its: &Report| {
-            own.superseded.contains(&its.cluster)
+            facts.supersedes(its.cluster, &its.takeover.abandoned)
                 && !its.takeover.is_superseded
                 && !its.takeover.abandoned.contains(&own.cluster)
         };

@@ -24,6 +24,23 @@ pub struct RunningNodeFacts<'a> {
     pub summary: &'a Summary,
 }
 
+impl RunningNodeFacts<'_> {
+    /// Returns the clusters whose place an operator has told this node's cluster to take.
+    fn taken_over(&self) -> BTreeSet<ClusterId> {
+        self.superseded - &self.summary.inherited
+    }
+
+    /// Returns whether this node's cluster supersedes `cluster`, in whose favour an operator has
+    /// given up the `abandoned` clusters.
+    pub(super) fn supersedes(&self, cluster: ClusterId, abandoned: &BTreeSet<ClusterId>) -> bool {
+        // An inherited entry may stem from a takeover that was undone. A later takeover also
+        // supersedes the clusters that were abandoned before it.
+        let inherited = &self.summary.inherited;
+        let is_undone = inherited.contains(&cluster) && !abandoned.is_subset(inherited);
+        self.superseded.contains(&cluster) && !is_undone
+    }
+}
+
 impl TakeoverState {
     /// Returns the summary that a node of `cluster`, whose log ends at `last`, reports to others.
     pub fn summary(&self, cluster: ClusterId, last: LogIndex) -> Summary {
@@ -43,7 +60,8 @@ impl TakeoverState {
 
     /// Returns the takeover state after learning from other nodes of the same cluster. So a node
     /// that was down or has lost its disk follows an operator's `--cancel` or `--resume` too, and
-    /// one that cannot reach a successor stops as well.
+    /// one that cannot reach a successor stops as well. One that has joined a restored cluster
+    /// learns what that has only inherited.
     pub fn after_peers<'a>(
         &self,
         cluster: ClusterId,
@@ -52,6 +70,7 @@ impl TakeoverState {
         let mut next = self.clone();
         let mut successors = BTreeSet::new();
         for peer in peers {
+            next.inherited.extend(&peer.inherited);
             successors.extend(peer.successor);
             next.abandoned.extend(peer.abandoned.iter().map(|other| (cluster, *other)));
         }
@@ -113,17 +132,14 @@ impl TakeoverState {
         if self.abandoned.contains(&(cluster, other.cluster)) {
             return None;
         }
-        if other.superseded.contains(&cluster) {
+        if other.supersedes(cluster, &self.abandoned_for(cluster).collect()) {
             return Some(stop(false));
         }
-        // A restored copy shares its source's predecessors, but has not taken over from them.
-        if own.superseded.is_subset(&self.inherited) || other.superseded.is_subset(&its.inherited) {
-            return None;
-        }
         // Two groups have taken over, each excluding the other. The one that already serves
-        // continues. If both serve, all nodes must make the same choice.
+        // continues. If both serve, all nodes must make the same choice. A restored copy shares its
+        // source's predecessors, but has not taken over from them.
         let is_rival = !own.superseded.contains(&other.cluster)
-            && !own.superseded.is_disjoint(other.superseded);
+            && !(own.superseded - &self.inherited).is_disjoint(&other.taken_over());
         let loses = !own.has_leader || (own.voters, cluster) < (other.voters, other.cluster);
         (is_rival && other.has_leader && loses).then(|| stop(true))
     }

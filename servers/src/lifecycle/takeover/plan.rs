@@ -49,6 +49,8 @@ pub struct Upload {
     pub witnesses: BTreeSet<String>,
     /// The addresses of old nodes that do not take part, which the successor stops if it finds them.
     pub old_hosts: BTreeSet<String>,
+    /// The superseded clusters that the successor only [inherits](super::TakeoverState::inherited).
+    pub inherited: BTreeSet<ClusterId>,
 }
 
 impl Plan {

@@ -32,8 +32,8 @@ pub struct TakeoverState {
     /// have not answered since. They may have restored clusters of their own.
     pub unconfirmed: Option<ClusterId>,
     /// The superseded clusters that a restore has inherited from its source, and from the
-    /// directories that it has replaced. A cluster that has superseded only these is a mere copy,
-    /// which no operator has told to take the place of another.
+    /// directories that it has replaced. No operator has told the node's cluster to take their
+    /// place, so they make it no rival of another cluster that has superseded them.
     pub inherited: BTreeSet<ClusterId>,
 }
 
@@ -248,6 +248,7 @@ impl TakeoverState {
                     succession.votes = !plan.sites[1].contains(own.name);
                     succession.left_at = None;
                     next.old_hosts.extend(upload.old_hosts.iter().cloned());
+                    next.inherited.clone_from(&upload.inherited);
                 } else if last > plan.last || (plan.is_founded_by(own.name) && last != plan.last) {
                     return Err("this node's log has changed since the plan was made");
                 }
@@ -264,6 +265,7 @@ impl TakeoverState {
                 next.succession = Some(leave(to, votes, Stage::Joining, hosts)?);
                 next.withdraw(cluster);
                 (next.stop, next.plan) = (None, None);
+                next.inherited.clear();
             }
             Request::Withdraw { to, .. } if accepted.is_some_and(|plan| plan.to == to) => {
                 next.withdraw(cluster);

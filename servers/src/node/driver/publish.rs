@@ -35,9 +35,14 @@ impl<M: StateMachine + 'static> Driver<M> {
             .publish(self.parts.server.change_feed_buffer_mut().take().unwrap_or_default());
         if leadership != self.last_reported_leadership {
             (self.parts.on_leadership)(leadership);
-            self.parts.transport.lock().learn_leader(leadership.leader.is_some());
             self.log_change(leadership);
             self.last_reported_leadership = leadership;
+        }
+        // A sole voter that has stopped remains the leader, but no other cluster must yield to it.
+        let is_led = leadership.leader.is_some() && !self.parts.server.is_detached();
+        if is_led != self.announces_leader {
+            self.parts.transport.lock().learn_leader(is_led);
+            self.announces_leader = is_led;
         }
     }
 

@@ -301,31 +301,39 @@ fn a_node_starts_among_the_hosts_of_any_cluster_that_its_own_has_superseded() {
 }
 
 #[test]
-fn a_restored_copy_stops_the_clusters_that_it_inherits_but_is_no_rival_of_its_source() {
-    let (old, none) = (ClusterId(6), std::collections::BTreeSet::new());
-    let superseded = [old].into();
-    for is_copy in [true, false] {
-        let inherited = is_copy.then_some(old).into_iter().collect();
-        let its = TakeoverState { inherited, ..TakeoverState::default() };
-        let (summary, own) = (&its.summary(SUCCESSOR, LAST.index), &Summary::default());
-        let other = RunningNodeFacts {
-            cluster: SUCCESSOR,
-            superseded: &superseded,
-            voters: 3,
-            has_leader: true,
-            summary,
-        };
-        let stops = |cluster, superseded| {
-            let own = RunningNodeFacts {
-                cluster,
-                superseded,
-                voters: 3,
-                has_leader: false,
-                summary: own,
-            };
-            TakeoverState::default().after_round(own, &[other]).stop.is_some()
-        };
-        assert_eq!((stops(old, &none), stops(CLUSTER, &superseded)), (true, !is_copy));
+fn an_inherited_set_stops_only_the_clusters_in_it_that_are_still_superseded() {
+    type Ids = &'static [u64];
+    let set = |ids: Ids| std::collections::BTreeSet::from_iter(ids.iter().copied().map(ClusterId));
+    // Cluster 1 meets cluster 2. Each has the clusters that it has superseded, and those of them
+    // that it has inherited. The last set was abandoned in favour of cluster 1.
+    let cases: [([Ids; 2], [Ids; 2], Ids, bool); 11] = [
+        ([&[], &[]], [&[1], &[1]], &[], true),
+        // Rivals, and copies, which may have replaced clusters of their own.
+        ([&[6], &[]], [&[6], &[]], &[], true),
+        ([&[6, 7], &[6]], [&[6, 7], &[6]], &[], true),
+        ([&[6], &[]], [&[6], &[6]], &[], false),
+        ([&[6], &[]], [&[6, 7], &[6]], &[], false),
+        ([&[6, 7], &[6]], [&[6], &[]], &[], false),
+        ([&[6, 8], &[6]], [&[6, 7], &[6]], &[], false),
+        // Copies of an abandoned cluster, one of a later successor, and another successor itself.
+        ([&[], &[]], [&[1, 9], &[1]], &[9], false),
+        ([&[], &[]], [&[1], &[1]], &[9], false),
+        ([&[], &[]], [&[1, 9], &[1, 9]], &[9], true),
+        ([&[], &[]], [&[1], &[]], &[9], true),
+    ];
+    for case @ (ours, theirs, abandoned, stops) in cases {
+        let [ours, theirs] = [(1, ours), (2, theirs)].map(|(id, [superseded, inherited])| {
+            let summary = Summary { inherited: set(inherited), ..Summary::default() };
+            (ClusterId(id), set(superseded), summary)
+        });
+        let [peer, other] = [&ours, &theirs].map(|(cluster, superseded, summary)| {
+            RunningNodeFacts { cluster: *cluster, superseded, voters: 3, has_leader: true, summary }
+        });
+        // The node has joined later, so only its peer knows what their cluster has inherited.
+        let own = RunningNodeFacts { summary: &Summary::default(), ..peer };
+        let abandoned = set(abandoned).into_iter().map(|it| (own.cluster, it)).collect();
+        let state = TakeoverState { abandoned, ..TakeoverState::default() };
+        assert_eq!(state.after_round(own, &[peer, other]).stop.is_some(), stops, "{case:?}");
     }
 }
 

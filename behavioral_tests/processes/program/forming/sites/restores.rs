@@ -1,6 +1,6 @@
 //! The second site takes over, and is restored before the first site returns.
 
-use super::super::{NAMES, Site};
+use super::super::{NAMES, Site, logs};
 use crate::common::Process;
 
 impl Site {
@@ -51,4 +51,39 @@ fn all_restored_hosts_inherit_what_any_replaced_directory_had_superseded() {
     drop(informed);
     site.first_site_stops(&[]);
     site.awaits(3, &["cli", "set", "later", "yes"], |_| true);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_sole_voter_that_has_stopped_does_not_stop_the_restored_cluster() {
+    let site = Site { listed: 2, ..Site::new() };
+    let (voter, standby) = (site.start(0, &[]), site.start(1, &[("RAFT_STANDBY", "true")]));
+    site.awaits(0, &["member", "list"], |list| list.contains("stands by"));
+    site.ok(0, "cli set kept yes");
+    site.await_key(1);
+    drop(voter);
+    site.awaits(1, &["takeover", "--force", "--yes"], |_| true);
+    site.ok(1, "backup after");
+    drop(standby);
+    site.ok(1, "restore after");
+    let _restored = site.start(1, &[("RAFT_CLUSTER_MEMBERS", &format!("b={}", site.address(1)))]);
+    site.await_key(1);
+
+    let mut voter = site.start(0, &[]);
+    logs(&mut voter, "has superseded this one");
+    // Only calls over some time would stop the restored cluster.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    site.awaits(1, &["cli", "set", "later", "yes"], |_| true);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_removed_node_that_still_runs_does_not_prevent_a_takeover() {
+    let (site, mut nodes, _) = Site::two();
+    site.ok(0, "member remove e --yes");
+    for node in 2..4 {
+        site.awaits(node, &["member", "list"], |list| list.matches("stands by").count() == 2);
+    }
+    nodes.drain(..2);
+    site.awaits(2, &["takeover", "--force", "--yes"], |it| it.ends_with("done: c, d vote\n"));
 }

@@ -129,6 +129,7 @@ struct RecordedUpload {
     learners: Vec<RecordedMember>,
     witnesses: BTreeSet<String>,
     old_hosts: BTreeSet<String>,
+    inherited: BTreeSet<Id>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -154,6 +155,7 @@ impl From<Plan> for RecordedPlan {
             learners: upload.learners.into_iter().map(member).collect(),
             witnesses: upload.witnesses,
             old_hosts: upload.old_hosts,
+            inherited: ids(&upload.inherited),
         });
         let (from, to, last) = (from.into(), to.into(), pair(last));
         let (voters, replaces) = (voters.into_iter().map(member).collect(), ids(&replaces));
@@ -177,6 +179,7 @@ impl From<RecordedPlan> for Plan {
             learners: upload.learners.into_iter().map(member).collect(),
             witnesses: upload.witnesses,
             old_hosts: upload.old_hosts,
+            inherited: ids(&upload.inherited),
         });
         let (from, to, last) = (from.into(), to.into(), position(last));
         let (voters, replaces) = (voters.into_iter().map(member).collect(), ids(&replaces));

@@ -103,7 +103,8 @@ impl Replacement {
             let chosen = recovery::choose(&survivors, until, &mut say)
                 .map_err(|it| if is_damaged { with_advice_for_damage(&it) } else { it })?;
             let reports = Vec::from_iter(hosts.states().flat_map(|state| &state.status.archives));
-            if let Some(unread) = archive_end::compare(chosen, reports.clone(), until)?.first() {
+            let unread = archive_end::compare(chosen, reports.clone(), until, &mut say)?;
+            if let Some(unread) = unread.first() {
                 let text = format!(
                     "{unread}. Run the command where it can be read. If the archive is lost, or \
                      `raft inspect` shows that it ends no later, add --until {}",

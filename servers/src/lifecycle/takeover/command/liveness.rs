@@ -5,16 +5,23 @@ use super::view::View;
 use super::{Goal, Host, Role, join_names};
 
 impl View<'_> {
-    /// Describes a host that runs without telling its state. It may belong to any cluster.
+    /// Describes the hosts that run without telling their state. They may belong to any cluster.
     pub(super) fn unreadable_host(self) -> Option<String> {
         let is_unknown =
             |name: &str| self.is_included(name) && self.all().all(|host| host.name() != name);
-        let (name, why) = self.command.unreadable.iter().find(|(name, _)| is_unknown(name))?;
-        Some(format!(
-            "node {name} is running, but does not report its state ({why}), so it may be serving \
-             clients. Correct that, or stop it. If it is no node of this service, add --without \
-             {name}"
-        ))
+        let unknown = self.command.unreadable.iter().filter(|(name, _)| is_unknown(name));
+        let describe =
+            |(name, why)| format!("node {name} is running, but does not report its state ({why})");
+        let hosts = Vec::from_iter(unknown.clone().map(describe));
+        let options = Vec::from_iter(unknown.map(|(name, _)| format!("--without {name}")));
+        (!hosts.is_empty()).then(|| {
+            format!(
+                "{}. Such a node may be serving clients. Correct that, or stop it. If it is frozen \
+                 and you keep clients away from it, or if it is no node of this service, add {}",
+                hosts.join("; "),
+                options.join(" ")
+            )
+        })
     }
 
     /// Describes a node that calls the others, but that the command has not found. It may have
@@ -70,7 +77,9 @@ impl View<'_> {
 /// Returns a leader that any of these nodes follows, and that node. The command may not reach the
 /// leader itself.
 pub(super) fn followed_leader<'a>(
-    mut hosts: impl Iterator<Item = &'a Host>,
+    hosts: impl Iterator<Item = &'a Host>,
 ) -> Option<(&'a str, &'a str)> {
+    // A learner of version 0.5.0, which takes no uploads, never forgets its leader.
+    let mut hosts = hosts.filter(|it| it.uploads.is_some() || it.role() != Some(Role::Other));
     hosts.find_map(|host| Some((host.leader.as_deref()?, host.name())))
 }

@@ -230,7 +230,9 @@ impl<'a> View<'a> {
             ));
         }
         // A node that runs out of memory after the switch can neither serve nor go back.
-        let mut data_nodes = hosts.iter().filter(|host| host.kind.holds_data());
+        // One that has the recovered log runs that state already.
+        let grows = |host: &Host| source.read_at != Some((host.cluster, host.last));
+        let mut data_nodes = hosts.iter().filter(|host| host.kind.holds_data() && grows(host));
         let too_small = data_nodes.find_map(|host| {
             Some((host.name(), host.capacity.filter(|it| *it < source.needed_capacity)?))
         });
@@ -267,6 +269,7 @@ impl<'a> View<'a> {
             learners: roles.learners,
             witnesses: witnesses.map(|host| host.name().to_owned()).collect(),
             old_hosts: addresses.filter(|it| !it.is_empty()).filter(is_left_out).cloned().collect(),
+            inherited: inherited(source, hosts),
         };
         let mut replaced = source.supersedes.clone();
         // No participant remembers the cluster of the excluded hosts. It is probably the source's.
@@ -299,6 +302,18 @@ impl<'a> View<'a> {
             Some(plan(self.command.planned)).filter(|it| Some(it.to) == self.command.planned);
         Ok(same.unwrap_or_else(|| plan(None)))
     }
+}
+
+/// Returns the superseded clusters that the successor only inherits: all but those whose place it
+/// takes itself, or the participants' clusters have taken.
+fn inherited(source: &Source, hosts: &[&Host]) -> BTreeSet<ClusterId> {
+    let is_known = |cluster: &&ClusterId| hosts.iter().any(|it| it.superseded.contains(cluster));
+    let of_source = source.supersedes.iter().filter(|cluster| !is_known(cluster));
+    let of_hosts = hosts.iter().flat_map(|host| &host.takeover_state.inherited);
+    let is_replaced = |it| it == source.cluster || hosts.iter().any(|host| host.cluster == it);
+    let mut inherited = BTreeSet::from_iter(of_source.filter(|it| !is_replaced(**it)).copied());
+    inherited.extend(of_hosts);
+    inherited
 }
 
 /// Returns the nodes that can tell the users of the cluster that is replaced.

@@ -84,6 +84,7 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
         learners: plan.voters.clone(),
         witnesses: ["c".to_owned()].into(),
         old_hosts: ["a:1".to_owned()].into(),
+        inherited: [from].into(),
     };
     let requests = [
         Request::Prepare(plan.clone()),
@@ -175,6 +176,59 @@ fn a_restore_asks_for_the_users_and_then_checks_the_memory_of_each_data_node() {
     assert!(!matches!(&step, Step::Blocked(why) if why.contains("memory")), "{step:?}");
 }
 
+#[test]
+fn a_recovery_checks_the_memory_of_only_those_nodes_that_lack_the_recovered_log() {
+    for (last, refuses) in [(LAST, false), (LogPosition { index: LogIndex(1), ..LAST }, true)] {
+        let mut hosts = standbys();
+        hosts.iter_mut().for_each(|host| host.uploads = Some(BTreeSet::new()));
+        (hosts[1].last, hosts[1].capacity) = (last, Some(1));
+        let mut command = Command::new(Goal::Recover, ["a".to_owned()].into(), &hosts).unwrap();
+        let read_at = Some((CLUSTER, LAST));
+        command.set_source(Source { read_at, needed_capacity: 2, ..Source::default() });
+        match command.next(&hosts) {
+            Step::Blocked(why) => assert!(refuses && why.contains("memory"), "{why}"),
+            step => assert!(!refuses && matches!(step, Step::Upload(..)), "{step:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_restore_inherits_the_clusters_whose_place_neither_it_nor_its_hosts_have_taken() {
+    type Ids = &'static [u64];
+    let set = |ids: Ids| BTreeSet::from_iter(ids.iter().copied().map(ClusterId));
+    // The sets of the source, which is of cluster 100, of the hosts, of their inheritance, and of
+    // the successor's inheritance.
+    let cases: [[Ids; 4]; 5] = [
+        [&[101], &[], &[], &[101]],
+        [&[100, 101], &[], &[], &[101]],
+        [&[101], &[101], &[], &[]],
+        [&[101], &[101, 102], &[101], &[101]],
+        [&[], &[101], &[101], &[101]],
+    ];
+    for [of_source, of_hosts, inherited, expected] in cases {
+        let mut hosts = standbys();
+        for host in &mut hosts {
+            (host.superseded, host.uploads) = (set(of_hosts), Some(BTreeSet::new()));
+            host.takeover_state.inherited = set(inherited);
+        }
+        let mut command = Command::new(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
+        let (cluster, supersedes) = (ClusterId(100), set(of_source));
+        command.set_source(Source { cluster, supersedes, ..Source::default() });
+        let Step::Upload(plan, _) = command.next(&hosts) else { panic!("no plan") };
+        assert!(plan.replaces.is_superset(&set(expected)));
+        assert_eq!(plan.upload.unwrap().inherited, set(expected), "{of_source:?} {of_hosts:?}");
+    }
+}
+
+#[test]
+fn a_refusal_names_all_hosts_that_do_not_report_their_state() {
+    let (hosts, frozen) = (standbys(), ["x", "y"].map(|it| (it.to_owned(), String::new())));
+    let command = Command::with_unreadable(Goal::Force, BTreeSet::new(), &hosts, frozen.into());
+    let step = command.unwrap().next(&hosts);
+    let options = "add --without x --without y";
+    assert!(matches!(&step, Step::Unanswered(why) if why.ends_with(options)), "{step:?}");
+}
+
 fn first_step(goal: Goal, without: &[&str], hosts: &[Host]) -> Step {
     let without = without.iter().map(|name| name.to_string()).collect();
     Command::new(goal, without, hosts).expect("a cluster").next(hosts)
@@ -187,11 +241,12 @@ fn a_forced_takeover_is_refused_while_the_first_site_may_work_or_has_newer_write
     let follows: Change = |host| host.leader = Some("x".into());
     let is_newer: Change = |host| host.last.index = LogIndex(10);
     type Names = &'static [&'static str];
-    let cases: [(Names, Change, Names, Option<&str>); 8] = [
+    let cases: [(Names, Change, Names, Option<&str>); 9] = [
         (&["y"], |_| {}, &[], None),
         (&["y"], follows, &[], Some("node x is still the leader")),
         (&["y"], follows, &["x", "y"], Some("node x is still the leader")),
         (&["learner"], follows, &[], Some("node x is still the leader")),
+        (&["learner"], |it| (it.leader, it.uploads) = (Some("x".into()), None), &[], None),
         (&["y", "z"], |_| {}, &[], Some("a majority of the voters is running (y, z)")),
         (&["y", "z"], |host| host.last = LogPosition::ZERO, &[], None),
         (&["y"], is_newer, &[], Some("node y is running, and has newer writes")),
@@ -206,7 +261,7 @@ fn a_forced_takeover_is_refused_while_the_first_site_may_work_or_has_newer_write
         }
         for name in names {
             let mut host = hosts[0].clone();
-            host.contact.name = name.to_string();
+            (host.contact.name, host.uploads) = (name.to_string(), Some(BTreeSet::new()));
             change(&mut host);
             hosts.push(host);
         }
