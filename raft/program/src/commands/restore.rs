@@ -100,6 +100,13 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         done += "\nusers and passwords go back to those of the source, even if they were revoked \
              since. A restore with --cluster keeps the current ones";
     }
+    for cluster in &content.meta.roles.superseded {
+        done += &format!(
+            "\nthe source has superseded cluster {:016x}, so the restored cluster stops any of its \
+             nodes that it reaches. If that cluster is in use, do not start this node",
+            cluster.0
+        );
+    }
     if let Some(old) = old_cluster::find(&content, &options, listed, node.cluster)? {
         old.record_in(&mut content);
         done.extend(old.notes.iter().map(|note| format!("\n{}", text::plain(note))));

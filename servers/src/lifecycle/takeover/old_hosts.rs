@@ -2,7 +2,7 @@
 //! stopped. An old node asks only its own members, so it would never find a successor at new
 //! addresses.
 
-use super::{RunningNodeFacts, TakeoverState};
+use super::TakeoverState;
 use crate::lifecycle::probe_round::ProbeRound;
 use crate::lifecycle::{Action, Context, HostAnswer, Report};
 
@@ -24,10 +24,8 @@ impl Context {
         round: &ProbeRound,
     ) -> bool {
         let takeover_state = &self.settings.takeover_state;
-        let summary = &takeover_state.summary(own.cluster, own.last);
-        let facts = RunningNodeFacts { summary, ..super::neighbour(own, own.leader.is_some()) };
         let may_serve = |its: &Report| {
-            facts.supersedes(its.cluster, &its.takeover.abandoned)
+            own.superseded.contains(&its.cluster)
                 && !its.takeover.is_superseded
                 && !its.takeover.abandoned.contains(&own.cluster)
         };

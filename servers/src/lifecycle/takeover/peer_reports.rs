@@ -29,16 +29,6 @@ impl RunningNodeFacts<'_> {
     fn taken_over(&self) -> BTreeSet<ClusterId> {
         self.superseded - &self.summary.inherited
     }
-
-    /// Returns whether this node's cluster supersedes `cluster`, in whose favour an operator has
-    /// given up the `abandoned` clusters.
-    pub(super) fn supersedes(&self, cluster: ClusterId, abandoned: &BTreeSet<ClusterId>) -> bool {
-        // An inherited entry may stem from a takeover that was undone. A later takeover also
-        // supersedes the clusters that were abandoned before it.
-        let inherited = &self.summary.inherited;
-        let is_undone = inherited.contains(&cluster) && !abandoned.is_subset(inherited);
-        self.superseded.contains(&cluster) && !is_undone
-    }
 }
 
 impl TakeoverState {
@@ -132,7 +122,7 @@ impl TakeoverState {
         if self.abandoned.contains(&(cluster, other.cluster)) {
             return None;
         }
-        if other.supersedes(cluster, &self.abandoned_for(cluster).collect()) {
+        if other.superseded.contains(&cluster) {
             return Some(stop(false));
         }
         // Two groups have taken over, each excluding the other. The one that already serves

@@ -301,7 +301,7 @@ fn a_node_starts_among_the_hosts_of_any_cluster_that_its_own_has_superseded() {
 }
 
 #[test]
-fn an_inherited_set_stops_only_the_clusters_in_it_that_are_still_superseded() {
+fn an_inherited_set_stops_only_the_clusters_in_it() {
     type Ids = &'static [u64];
     let set = |ids: Ids| std::collections::BTreeSet::from_iter(ids.iter().copied().map(ClusterId));
     // Cluster 1 meets cluster 2. Each has the clusters that it has superseded, and those of them
@@ -315,9 +315,10 @@ fn an_inherited_set_stops_only_the_clusters_in_it_that_are_still_superseded() {
         ([&[6], &[]], [&[6, 7], &[6]], &[], false),
         ([&[6, 7], &[6]], [&[6], &[]], &[], false),
         ([&[6, 8], &[6]], [&[6, 7], &[6]], &[], false),
-        // Copies of an abandoned cluster, one of a later successor, and another successor itself.
-        ([&[], &[]], [&[1, 9], &[1]], &[9], false),
-        ([&[], &[]], [&[1], &[1]], &[9], false),
+        // An abandoned cluster excuses no other one. A copy of it cannot be told from a copy of a
+        // later successor, and it is safer to stop than to serve beside that.
+        ([&[], &[]], [&[1, 9], &[1]], &[9], true),
+        ([&[], &[]], [&[1], &[1]], &[9], true),
         ([&[], &[]], [&[1, 9], &[1, 9]], &[9], true),
         ([&[], &[]], [&[1], &[]], &[9], true),
     ];
