@@ -125,7 +125,8 @@ fn a_wrong_snapshot_stops_both_nodes_until_an_operator_empties_one() {
     cluster.start(3);
     await_some("the witness's refusal", || {
         let reply = cluster.admin(3).call(&["RAFT.TAKEOVER", "FILES"]).ok()?;
-        matches!(reply, Reply::Error(text) if text.contains("data differs")).then_some(())
+        matches!(reply, Reply::Error(text) if text.starts_with("NOAUTH this node is running"))
+            .then_some(())
     });
 
     cluster.kill_at_once(&[wrong, right]);

@@ -103,7 +103,9 @@ fn tools_continue_from_the_witness_to_a_data_node() {
     failed(&site.run(2, &["snapshot", "--at", &witness]), 1, "is a witness");
     let mut client = site.log_in(2);
     assert!(is_error(&ask(&mut client, &["BGSAVE"]), "is a witness"));
-    assert_eq!(ask(&mut client, &["CONFIG", "GET", "maxmemory"]), Reply::Array(Vec::new()));
+    let setting = client.call(&["CONFIG", "GET", "maxmemory-policy"]).expect("a reply");
+    assert!(is_error(&setting, "is a witness"), "{setting:?}");
+    assert!(done(&cli(&["CONFIG", "GET", "maxmemory-policy"])).contains("noeviction"));
 
     drop(c);
     site.await_status(0, "silent node c is a witness");
