@@ -181,8 +181,10 @@ impl Deployment<'_> {
         }
         // A follower that lags may still name the previous leader, and its voters.
         let voters = self.wait_for("the cluster has no leader", |this| {
-            let status = this.status()?;
-            ensure!(status.leader.as_ref() == Some(&status.node), "the leader does not answer");
+            let leader = this.status()?.leader;
+            let hosts = this.members_where(|host| Some(&host.node.name) == leader.as_ref());
+            let status = this.status_on(*hosts.first().context("the leader is no member")?)?;
+            ensure!(status.leader == leader, "the leader has changed");
             Ok(status.voters())
         })?;
         ensure!(voters == expected, "{}\n{voters:?} vote", outcome.error("names other voters"));

@@ -6,8 +6,6 @@ use serde::Deserialize;
 #[derive(Debug, Deserialize)]
 pub struct Status {
     pub cluster: String,
-    /// The node whose view this is.
-    pub node: String,
     pub leader: Option<String>,
     pub level: u32,
     pub survives: Option<usize>,
