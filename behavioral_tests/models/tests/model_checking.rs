@@ -94,6 +94,7 @@ fn no_field_of_a_replica_is_forgotten_in_the_digest() {
         // The models have no snapshots, so these never change.
         "snapshot",
         "retains_log_for_offline_followers",
+        "starts_followers_from_snapshot",
         "compactable_index",
         "pending_log_reset",
         "last_submitted_hard_state",
