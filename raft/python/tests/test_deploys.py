@@ -350,7 +350,7 @@ def test_check_deploy_reads_dictionaries_and_queues(site: Site, place: str) -> N
 
 
 def shared_name(is_new: bool) -> object:
-    refund = raft.register(dataclasses.make_dataclass("Refund", [("note", str, "")]))
+    refund: Any = raft.register(dataclasses.make_dataclass("Refund", [("note", str, "")]))
     deposit = changing("dataclass", note="") if is_new else changing("dataclass")
     return [deposit(a=5), refund()]
 
@@ -365,7 +365,8 @@ def deep_tree(is_new: bool) -> object:
 
 def private_attributes(is_new: bool) -> object:
     body = {"__module__": __name__, "_first": 1} | ({"_second": 2} if is_new else {})
-    return raft.register(type("Changing", (pydantic.BaseModel,), body))()
+    model: Any = raft.register(type("Changing", (pydantic.BaseModel,), body))
+    return model()
 
 
 @pytest.mark.parametrize("make", [shared_name, deep_tree, private_attributes])
