@@ -2,6 +2,8 @@
 //! The leader requests a digest (checksum) of the state at some log index, and the nodes compare
 //! their results. Requires [`Level::TENTH`](crate::Level::TENTH).
 
+use std::fmt;
+
 use crate::outcomes::Fitness;
 use crate::{LogIndex, LogTime, NodeId};
 
@@ -66,6 +68,25 @@ pub enum UpgradeConsent {
     HeldByArchiver,
 }
 
+/// A password's hash, salted with the cluster's id. It only serves to compare passwords, and is
+/// never shown, because guesses could be tested against it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct PasswordFingerprint(pub u64);
+
+/// Whom a node's own settings admit at its client port. The replicated users may overrule them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum ClientAccess {
+    /// The node serves no clients of the store, or does not say.
+    #[default]
+    Unknown,
+    /// All clients.
+    Everyone,
+    /// The clients that connect over loopback.
+    Loopback,
+    /// The clients that have this password.
+    Password(PasswordFingerprint),
+}
+
 /// The health report that a node periodically sends to all other members. Each report replaces the
 /// sender's previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -99,6 +120,24 @@ pub struct HealthReport {
     pub upgrade_consent: UpgradeConsent,
     /// Whether the sender is fit to serve clients and to lead.
     pub fitness: Fitness,
+    /// Whom the sender's settings admit at its client port.
+    pub client_access: ClientAccess,
+}
+
+impl fmt::Debug for PasswordFingerprint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("(redacted)")
+    }
+}
+
+impl ClientAccess {
+    /// Returns the node's own password, if it has one.
+    pub fn password(self) -> Option<PasswordFingerprint> {
+        match self {
+            ClientAccess::Password(password) => Some(password),
+            ClientAccess::Unknown | ClientAccess::Everyone | ClientAccess::Loopback => None,
+        }
+    }
 }
 
 impl ConsistencyCheck {

@@ -78,8 +78,6 @@ pub enum Fitness {
     Reluctant,
     /// It has computed another result. It votes and stores entries, but neither serves nor leads.
     SetAside,
-    /// Its settings make it refuse clients that other nodes serve. It leads only if none of those can.
-    RefusesClients,
     /// It leads, but answers no requests, because its data is disputed.
     Disputed,
 }

@@ -21,7 +21,7 @@ mod permissions;
 mod pipelined_waits;
 mod queues;
 mod restarts;
-mod sentinel;
+pub mod sentinel;
 mod sharing;
 mod snapshots;
 mod tcp;

@@ -5,8 +5,9 @@ use std::process::Output;
 
 use client::{Client, Reply};
 
+use crate::cluster::sentinel::sentinel;
 use crate::common::cluster::{Cluster, ask, await_some, builder, bulk, ok};
-use crate::common::raft;
+use crate::common::{TIMEOUT, raft};
 use crate::program::output::{done, failed};
 
 const PASSWORD: &str = "RAFT_CLIENT_PASSWORD";
@@ -95,6 +96,63 @@ fn a_node_without_the_password_neither_leads_nor_is_relied_on() {
     await_some("another leader", || {
         String::from_utf8(at_1(&cluster, "status").stdout).ok()?.contains("leader 1;").then_some(())
     });
+}
+
+/// Starts three nodes, of which the preferred leader has another value of one variable. Checks that
+/// the cluster names that node and the key, and keeps clients away from it.
+fn assert_avoided(shared: (&str, &str), value: &str, key: &str) {
+    let mut cluster = Cluster::bootstrap(3, &[SECRET, shared]);
+    cluster.set(3, shared.0, value);
+    cluster.set(3, "RAFT_PRIORITY", "9");
+    cluster.start_all();
+    let at_1 = |cluster: &Cluster, line: &str| run(cluster, 1, &[SECRET], line);
+    let said = |line| String::from_utf8(at_1(&cluster, line).stdout).expect("text");
+    let status = await_some("the warning", || {
+        Some(said("status")).filter(|it| it.contains("node 3 has refused clients"))
+    });
+    assert!(status.contains(key) && status.contains("survives 0 more"), "{status}");
+    let doctor = said("doctor");
+    assert!(doctor.contains("refuses-clients") && doctor.contains(key), "{doctor}");
+    failed(&at_1(&cluster, "transfer 3"), 69, "can serve clients");
+    failed(&at_1(&cluster, "status --can-stop 2"), 69, "must keep running");
+    await_some("a repair", || at_1(&cluster, "status --can-stop 3").status.success().then_some(()));
+    let mut sentinel = Client::connect(&sentinel(&cluster, 1), TIMEOUT).expect("it listens");
+    let master = ask(&mut sentinel, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"]);
+    let address = cluster.address(3);
+    let (host, port) = address.rsplit_once(':').expect("HOST:PORT");
+    assert_ne!(master, Reply::Array(vec![bulk(host), bulk(port)]));
+    let replicas = ask(&mut sentinel, &["SENTINEL", "REPLICAS", "mymaster"]);
+    assert_eq!(format!("{replicas:?}").matches(&format!("{:?}", bulk("s-down-time"))).count(), 1);
+
+    // The node still votes.
+    cluster.kill(2);
+    await_some("a quorum of two", || {
+        let quorum = ask(&mut sentinel, &["SENTINEL", "CKQUORUM", "mymaster"]);
+        matches!(quorum, Reply::Status(text) if text.starts_with("OK 2 usable")).then_some(())
+    });
+}
+
+#[test]
+fn clients_are_kept_away_from_a_node_with_another_password() {
+    assert_avoided((PASSWORD, "hush"), "hsuh", "client.password");
+}
+
+#[test]
+fn clients_are_kept_away_from_the_only_protected_node() {
+    assert_avoided(("RAFT_CLIENT_PROTECTED", "false"), "true", "client.protected");
+}
+
+#[test]
+fn a_node_that_is_ahead_in_a_rotation_may_lead() {
+    let mut cluster = Cluster::bootstrap(3, &[SECRET, (PASSWORD, "old")]);
+    cluster.start_all();
+    restart(&mut cluster, 3, "new");
+    cluster.log_where(3, |line| line.contains("this node has refused clients"));
+    done(&run(&cluster, 1, &[SECRET], "cli acl setuser default >new"));
+    cluster.log_where(3, |line| line.contains("this node no longer refuses clients"));
+    for line in ["transfer 3", "status --can-stop 2"] {
+        await_some(line, || run(&cluster, 1, &[SECRET], line).status.success().then_some(()));
+    }
 }
 
 #[test]

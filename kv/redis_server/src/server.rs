@@ -35,8 +35,10 @@ use admin::server::commands::{self, View};
 use admin::server::record::ClientLatency;
 use config::ClientMode;
 use hub::Hub;
-use messages::{Contact, Level, NodeId};
+use messages::health::ClientAccess;
+use messages::{ClusterId, Contact, Level, NodeId};
 use servers::group::api::{Batch, Outcome, PeerStatus, Status, Trouble};
+use servers::group::health::client_access::DefaultUser;
 use servers::monitoring::failure_detector::Presence;
 use states::{Micros, Time, WallTime};
 use store::arguments::Arguments;
@@ -316,6 +318,15 @@ impl RedisServer {
     /// Returns whether the node refuses clients because it lacks the password of its cluster.
     pub fn is_password_missing(&self) -> bool {
         self.access_control.is_password_missing()
+    }
+
+    /// Returns whom this node's settings admit, and the `default` user if it is known.
+    pub fn client_access(&self, cluster: ClusterId) -> (ClientAccess, Option<DefaultUser>) {
+        let access = match self.settings.access.is_witness {
+            true => ClientAccess::Unknown,
+            false => self.access_control.client_access(cluster),
+        };
+        (access, self.access_control.default_user(cluster))
     }
 
     /// Returns the warnings about memory, an open link and the node's password.

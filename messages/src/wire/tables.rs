@@ -8,7 +8,8 @@
 use super::*;
 use crate::field_hashes::{FieldHash, FieldHashes};
 use crate::health::{
-    CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest, UpgradeConsent,
+    CheckDepth, ClientAccess, ConsistencyCheck, DataCondition, HealthReport, PasswordFingerprint,
+    StateDigest, UpgradeConsent,
 };
 use crate::link_trials::TrialMessage;
 use crate::message::{
@@ -25,7 +26,7 @@ use crate::{
     SnapshotPart, SnapshotPartReply, Term, WitnessDiskBudget,
 };
 
-numbers! { Boot ClusterId CommandNumber GroupId Level LogIndex LogTime NodeId Round SessionId Term }
+numbers! { Boot ClusterId CommandNumber GroupId Level LogIndex LogTime NodeId PasswordFingerprint Round SessionId Term }
 
 record! { LogPosition [term, index] }
 
@@ -82,8 +83,8 @@ kinds! { Content {
         (HandshakeReply(HandshakeReply { receiver_incarnation: incarnation, incarnation_unknown_to_receiver: missing, receiver_durable_commit: kept, receiver_last_counted_generation: generation, min_generation_to_supersede: fence, no_later_incarnation_in_quorum: is_harmless }))
     10 [position] (DurableCommitPosition(position))
     11 [priority] (OfferToLeadWithPriority(priority))
-    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version; consent; fitness]
-        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version, upgrade_consent: consent, fitness }))
+    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version; consent; fitness; access]
+        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version, upgrade_consent: consent, fitness, client_access: access }))
     13 [] (DurableIndexesRequest)
     14 [held] (DurableIndexesReply(held))
     15 [message] (Outcomes(message))
@@ -123,8 +124,14 @@ kinds! { Fitness {
     1 [] (Fit)
     2 [] (Reluctant)
     3 [] (SetAside)
-    4 [] (RefusesClients)
-    5 [] (Disputed)
+    4 [] (Disputed)
+} }
+
+kinds! { ClientAccess {
+    1 [] (Unknown)
+    2 [] (Everyone)
+    3 [] (Loopback)
+    4 [fingerprint] (Password(fingerprint))
 } }
 
 record! { ConsistencyCheck [number, index, depth] }

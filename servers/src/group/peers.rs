@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::health::{DataCondition, HealthReport};
+use messages::health::{ClientAccess, DataCondition, HealthReport};
 use messages::{BatchOrigin, Boot, Forward, HandshakeRequest, NodeId};
 use states::{Micros, Time};
 
@@ -103,6 +103,13 @@ impl Peers {
     pub fn report(&self, peer: NodeId) -> Option<(DataCondition, &str)> {
         let (_, report) = self.0.get(&peer)?.report.as_ref()?;
         Some((report.data_condition, &report.sentinel_address))
+    }
+
+    /// Returns whom a peer has last reported to admit. This outlasts its restart, so that a
+    /// majority does not come and go.
+    pub fn client_access(&self, peer: NodeId) -> ClientAccess {
+        let report = self.0.get(&peer).and_then(|peer| peer.report.as_ref());
+        report.map_or(ClientAccess::Unknown, |(_, report)| report.client_access)
     }
 
     /// Returns the last report of a peer, unless it has restarted since.

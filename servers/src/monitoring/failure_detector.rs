@@ -22,8 +22,10 @@ pub type Presence = BTreeMap<NodeId, MemberState>;
 /// What a node sees of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberState {
-    /// The member is not reached, is silent, has wrong data, or is a follower that refuses clients.
+    /// The member is not reached, is silent, or has wrong data.
     pub is_down: bool,
+    /// The member is a follower that refuses clients. It still votes.
+    pub refuses_clients: bool,
     /// The member's kind, which decides whose clients are sent to it.
     pub kind: NodeKind,
     /// The member's
@@ -65,22 +67,32 @@ impl FailureDetector {
             let id = peer.map_or(status.id, |peer| peer.id);
             let (condition, sentinel) = server.report_of(id).unzip();
             let is_down = condition == Some(DataCondition::DivergedState)
-                || (server.refuses_clients(id) && status.leader != Some(id))
                 || peer.is_some_and(|peer| is_away(peer, condition.is_some()));
-            (id, (is_down, server.kind_of(id)), sentinel)
+            let refuses_clients = server.refuses_clients(id) && status.leader != Some(id);
+            (id, (is_down, refuses_clients, server.kind_of(id)), sentinel)
         };
         let all = || status.peers.iter().map(Some).chain([None]).map(see);
-        let is_published = |(id, state, sentinel): (NodeId, (bool, NodeKind), Option<&str>)| {
-            let seen = self.published.get(&id);
-            seen.is_some_and(|seen| {
-                (seen.is_down, seen.kind) == state && seen.sentinel.as_deref() == sentinel
-            })
-        };
+        let is_published =
+            |(id, state, sentinel): (NodeId, (bool, bool, NodeKind), Option<&str>)| {
+                let seen = self.published.get(&id);
+                seen.is_some_and(|seen| {
+                    (seen.is_down, seen.refuses_clients, seen.kind) == state
+                        && seen.sentinel.as_deref() == sentinel
+                })
+            };
         if self.published.len() == status.peers.len() + 1 && all().all(is_published) {
             return None;
         }
-        let owned = all().map(|(id, (is_down, kind), sentinel)| {
-            (id, MemberState { is_down, kind, sentinel: sentinel.map(str::to_owned) })
+        let owned = all().map(|(id, (is_down, refuses_clients, kind), sentinel)| {
+            (
+                id,
+                MemberState {
+                    is_down,
+                    refuses_clients,
+                    kind,
+                    sentinel: sentinel.map(str::to_owned),
+                },
+            )
         });
         self.published = owned.collect();
         Some(self.published.clone())

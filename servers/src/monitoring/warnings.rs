@@ -7,6 +7,7 @@
 //! `docs/warnings.md` explains the log lines to users.
 
 mod checks;
+mod client_access;
 pub mod disk_space;
 mod follower_lag;
 pub mod health;
@@ -33,6 +34,7 @@ use self::sync_latency::SlowSyncs;
 use self::witness::{BudgetUsage, WitnessFacts};
 use crate::group::admission::Overload;
 use crate::group::api::{Status, Trouble};
+use crate::group::health::client_access::AccessMismatch;
 use crate::group::health::digests::MachineWarnings;
 use crate::group::health::local_state::Dispute;
 use crate::group::health::member_health::Integrity;
@@ -99,6 +101,8 @@ pub struct PollInputs {
     pub unresponsive_leader: Option<NodeId>,
     /// Why writes have lately had to wait outside the log, if they have.
     pub overload: Option<Overload>,
+    /// The members that refuse clients.
+    pub refusing_clients: Vec<(NodeId, AccessMismatch)>,
     /// What is known of a witness.
     pub witness: WitnessFacts,
     /// What the members have reported to this node as their leader.
@@ -192,6 +196,7 @@ impl PollInputs {
             yields: replica.is_in_election_backoff(server.now()),
             unresponsive_leader: server.unresponsive_leader(),
             overload: server.overload(),
+            refusing_clients: server.refusing_clients().to_vec(),
             witness: WitnessFacts {
                 roles: Arc::clone(replica.log().roles()),
                 budget: server.budget(),

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use messages::health::ClientAccess;
 use messages::{ClusterId, LogIndex, LogPosition};
 use states::{Log, Time};
 use tokio::sync::oneshot::Sender;
@@ -13,6 +14,7 @@ use crate::background::worker::Worker;
 use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::health::backups::CheckResult;
+use crate::group::health::client_access::DefaultUser;
 use crate::group::health::digests::{VerifyError, VerifyOutcome};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
@@ -51,8 +53,8 @@ pub enum AdminRequest {
     Detach(bool),
     /// See [`Server::set_outdated_archiver`].
     OutdatedArchiver(bool),
-    /// See [`Server::set_refuses_clients`].
-    RefusesClients(bool),
+    /// See [`Server::set_client_access`].
+    ClientAccess(ClientAccess, Option<DefaultUser>),
     /// See [`Server::clear_removed_damage`].
     ClearRemovedDamage,
     /// A deep check of all nodes.
@@ -127,7 +129,7 @@ impl PendingAdminRequests {
             AdminRequest::Transfer => server.ask_for_transfer(),
             AdminRequest::Detach(is_detached) => server.detach(is_detached),
             AdminRequest::OutdatedArchiver(exists) => server.set_outdated_archiver(exists),
-            AdminRequest::RefusesClients(refuses) => server.set_refuses_clients(refuses),
+            AdminRequest::ClientAccess(access, user) => server.set_client_access(access, user),
             AdminRequest::ClearRemovedDamage => server.clear_removed_damage(),
             AdminRequest::Verify(to) => match server.verify() {
                 Ok(asked) => self.checks.push((asked, to)),

@@ -5,6 +5,7 @@
 use std::mem;
 use std::sync::{Arc, Mutex};
 
+use messages::health::ClientAccess;
 use messages::{ClusterId, Level, LogIndex, LogPosition, Operation};
 use states::Time;
 use tokio::sync::{Notify, oneshot, watch};
@@ -14,6 +15,7 @@ use crate::group::admin::levels::RaiseLevelError;
 use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
 use crate::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status};
 use crate::group::health::backups::CheckResult;
+use crate::group::health::client_access::DefaultUser;
 use crate::group::health::digests::{VerifyError, VerifyOutcome};
 use crate::group::health::member_health::SelfCheck;
 use crate::group::requests::pending::Placement;
@@ -279,9 +281,9 @@ impl Mailbox {
         self.wake();
     }
 
-    /// Tells the node whether its settings make it refuse clients that other nodes may serve.
-    pub fn set_refuses_clients(&self, refuses: bool) {
-        lock(&self.shared.queue).admin_requests.push(AdminRequest::RefusesClients(refuses));
+    /// Tells the node whom its settings admit, and the `default` user if it is known.
+    pub fn set_client_access(&self, access: ClientAccess, user: Option<DefaultUser>) {
+        lock(&self.shared.queue).admin_requests.push(AdminRequest::ClientAccess(access, user));
         self.wake();
     }
 

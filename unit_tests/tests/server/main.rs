@@ -10,6 +10,7 @@ mod batching;
 mod bench;
 mod bootstrap;
 mod busy;
+mod client_access;
 mod deploys;
 mod digests;
 mod disk_lag;

@@ -3,6 +3,7 @@
 
 use messages::{Content, Membership, NodeId};
 use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
+use servers::group::health::client_access::AccessMismatch;
 use servers::group::health::verdict::{Evidence, Obstacle, Situation, Verdict};
 use servers::group::server::Event;
 use states::{Micros, Space};
@@ -177,34 +178,10 @@ fn a_node_that_refuses_clients_is_not_relied_on_but_can_be_stopped() {
         [(ids([3]), ids([3])), (ids([2, 3]), ids([2, 3])), (ids([1, 2, 3]), ids([1, 2, 3]))]
     {
         let mut situation = situation(3, &[]);
-        situation.evidence.refusing_clients = refusing;
+        situation.evidence.refusing_clients =
+            refusing.iter().map(|node| (*node, AccessMismatch::MissingPassword)).collect();
         let verdict = situation.verdict();
         assert_eq!((verdict.obstacle, verdict.survives, verdict.copies), (None, 0, 3));
         assert_eq!(verdict.dispensable, dispensable);
     }
-}
-
-#[test]
-fn a_node_that_refuses_clients_leads_only_while_no_other_would_serve_them() {
-    let mut bench = Bench::newest(3);
-    let leader = |bench: &Bench| bench.leader_among(&bench.running());
-    (1..=3).for_each(|node| bench.server_mut(node).set_refuses_clients(true));
-    bench.stop(1);
-    bench.run_for(REPORTED);
-    let first = leader(&bench).expect("a leader");
-    bench.run_for(REPORTED);
-    assert_eq!(leader(&bench), Some(first));
-
-    bench.restart(1);
-    bench.run_for(REPORTED);
-    assert_eq!(leader(&bench), Some(1));
-    assert_eq!(verdict(&bench).survives, 0);
-    bench.server_mut(1).administer(Order::HandOver(Some(NodeId(3))));
-    bench.run_for(100);
-    let (_, result) = bench.server_mut(1).finished_admin_requests().pop().expect("a result");
-    assert_eq!(result, Err(AdminError::NoSuccessor));
-
-    (2..=3).for_each(|node| bench.server_mut(node).set_refuses_clients(false));
-    bench.run_for(REPORTED);
-    assert_eq!(verdict(&bench).survives, 1);
 }

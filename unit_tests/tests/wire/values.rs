@@ -9,7 +9,8 @@ use bytes::Bytes;
 use messages::field_hashes::{FieldHash, FieldHashes};
 use messages::frame::Header;
 use messages::health::{
-    CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest, UpgradeConsent,
+    CheckDepth, ClientAccess, ConsistencyCheck, DataCondition, HealthReport, PasswordFingerprint,
+    StateDigest, UpgradeConsent,
 };
 use messages::link_trials::TrialMessage;
 use messages::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange, OutcomeRecord};
@@ -386,8 +387,13 @@ fn server_cases() -> Vec<Case> {
         case("content/health/held_by_archiver", consenting(UpgradeConsent::HeldByArchiver)),
         case("content/health/reluctant", with_fitness(Fitness::Reluctant)),
         case("content/health/set_aside", with_fitness(Fitness::SetAside)),
-        case("content/health/refuses_clients", with_fitness(Fitness::RefusesClients)),
         case("content/health/disputed", with_fitness(Fitness::Disputed)),
+        case("content/health/everyone", admitting(ClientAccess::Everyone)),
+        case("content/health/loopback", admitting(ClientAccess::Loopback)),
+        case(
+            "content/health/password",
+            admitting(ClientAccess::Password(PasswordFingerprint(u64::MAX))),
+        ),
         case("content/outcomes/records", {
             let kinds =
                 [DigestKind::Absent, DigestKind::Cheap, DigestKind::Costly, DigestKind::Pending];
@@ -590,12 +596,17 @@ fn health(sentinel: &str) -> Content {
         application_version: 0,
         upgrade_consent: UpgradeConsent::Unknown,
         fitness: Fitness::Fit,
+        client_access: ClientAccess::Unknown,
         sentinel_address: sentinel.to_owned(),
     })
 }
 
 fn consenting(upgrade_consent: UpgradeConsent) -> Content {
     Content::HealthReport(HealthReport { upgrade_consent, ..HealthReport::default() })
+}
+
+fn admitting(client_access: ClientAccess) -> Content {
+    Content::HealthReport(HealthReport { client_access, ..HealthReport::default() })
 }
 
 fn with_fitness(fitness: Fitness) -> Content {

@@ -93,8 +93,9 @@ impl Shard {
 /// one may be partitioned. If this node sees no majority, prefers a node that it considers down,
 /// since the majority is then among those.
 fn provisional_master(topology: &Topology) -> Option<&TopologyMember> {
-    let rank =
-        |host: &&TopologyMember| (host.id == topology.own, host.is_down == topology.has_majority);
+    let rank = |host: &&TopologyMember| {
+        (host.id == topology.own, host.is_running != topology.has_majority, host.is_down)
+    };
     topology.data_nodes(None).min_by_key(rank)
 }
 

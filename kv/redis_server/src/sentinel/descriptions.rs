@@ -137,7 +137,7 @@ impl Description<'_> {
 
     /// Appends the reply to `SENTINEL CKQUORUM`. Health checks read it as far as `Sentinels`.
     pub fn put_quorum(&self, out: &mut Vec<u8>) {
-        let usable = self.voters().filter(|host| !host.is_down).count();
+        let usable = self.voters().filter(|host| host.is_running).count();
         if self.topology.has_majority {
             reply::status(out, &format!("OK {usable} usable Sentinels. They can elect a leader"));
         } else {

@@ -7,8 +7,10 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use config::Password;
-use messages::Operation;
+use messages::health::{ClientAccess, PasswordFingerprint};
+use messages::{ClusterId, Operation};
 use servers::group::api::{Batch, Outcome, Status, Trouble};
+use servers::group::health::client_access::DefaultUser;
 use servers::net::socket::Encryption;
 use states::{Role, Time};
 use store::users::mirror::UserMirror;
@@ -97,6 +99,12 @@ fn contains_hash(known: &[PasswordHash], given: &PasswordHash) -> bool {
     known.iter().fold(false, |found, known| found | bool::from(known.ct_eq(given)))
 }
 
+/// Derives a fingerprint from a password's hash, which is all that the users hold.
+fn fingerprint(hash: &PasswordHash, cluster: ClusterId) -> PasswordFingerprint {
+    let salted = hmac_sha256::HMAC::mac(hash, cluster.0.to_le_bytes());
+    PasswordFingerprint(u64::from_le_bytes(std::array::from_fn(|at| salted[at])))
+}
+
 impl AccessControl {
     pub fn new(access: &Access) -> AccessControl {
         AccessControl {
@@ -136,6 +144,31 @@ impl AccessControl {
     /// Returns whether clients of `default` must log in, but this node has no password to check.
     pub fn is_password_missing(&self) -> bool {
         !self.has_password() && self.needs_node_password() && !self.is_locked_by_users()
+    }
+
+    /// Returns whom this node's own settings admit.
+    pub fn client_access(&self, cluster: ClusterId) -> ClientAccess {
+        match &self.password {
+            Some(own) => ClientAccess::Password(fingerprint(own, cluster)),
+            None if self.protected => ClientAccess::Loopback,
+            None => ClientAccess::Everyone,
+        }
+    }
+
+    /// Returns how clients log in as `default`, once the cluster has confirmed the users.
+    pub fn default_user(&self, cluster: ClusterId) -> Option<DefaultUser> {
+        if self.has_never_fetched_users() {
+            return None;
+        }
+        let users = self.mirror.users();
+        let enabled = users.get(UserId::DEFAULT).filter(|user| user.is_on);
+        let passwords = enabled.into_iter().flat_map(|user| &user.passwords);
+        let is_locked = users.get(UserId::ANONYMOUS).is_none();
+        Some(DefaultUser {
+            passwords: is_locked.then(|| passwords.map(|it| fingerprint(it, cluster)).collect()),
+            requires_node_password: users.node_passwords().is_required,
+            ignores_node_passwords: enabled.is_none() || users.node_passwords().are_revoked,
+        })
     }
 
     /// Returns a warning if this node's password is missing, or has no effect.

@@ -32,6 +32,8 @@ pub struct TopologyMember {
     pub votes: bool,
     pub kind: NodeKind,
     pub is_down: bool,
+    /// Whether the member takes part in elections, even if it refuses clients.
+    pub is_running: bool,
     /// Time since the member was last heard from; zero if it never was.
     pub silence: Duration,
     /// The last index of the member's log. Only a leader knows it for other members; any other node
@@ -48,7 +50,7 @@ pub struct Topology {
     own_kind: NodeKind,
     leader: Option<NodeId>,
     mode: ClientMode,
-    /// Whether the members that are not down can elect a leader.
+    /// Whether the members that are running can elect a leader.
     pub has_majority: bool,
 }
 
@@ -133,7 +135,8 @@ impl Topology {
                 is_sentinel_port_unknown: reported_sentinel(id).or(assumed).is_none(),
                 votes: status.membership.is_voter(id),
                 kind: kind_of(id),
-                is_down: is_down(id),
+                is_down: is_down(id) || presence.get(&id).is_some_and(|seen| seen.refuses_clients),
+                is_running: !is_down(id),
                 silence: Duration::from_micros(other.and_then(|it| it.heard_ago).unwrap_or(0)),
                 offset: offset.unwrap_or(status.last.index),
             })

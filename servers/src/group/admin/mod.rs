@@ -12,6 +12,7 @@ pub mod requests;
 pub mod slow_disk;
 
 use messages::NodeId;
+use messages::health::ClientAccess;
 use states::Time;
 
 use self::auto_upgrade::AutoUpgrade;
@@ -19,6 +20,7 @@ use self::leader_priority::LeaderPriority;
 use self::link_trials::LinkTrials;
 use self::requests::AdminRequests;
 use self::slow_disk::SlowDisk;
+use crate::group::health::client_access::{AccessMismatch, DefaultUser};
 use crate::group::settings::ServerSettings;
 
 /// A server's admin requests, and the state from which it decides to make its own.
@@ -40,8 +42,14 @@ pub(super) struct AdminTables {
     pub next_version_proposal: Time,
     /// When this node may next try to log the initial members.
     pub next_log_members_attempt: Time,
-    /// The node's settings make it refuse clients that other nodes may serve.
-    pub refuses_clients: bool,
+    /// Whom this node's settings admit at its client port.
+    pub client_access: ClientAccess,
+    /// The `default` user, if this node has a client port and knows the users.
+    pub default_user: Option<DefaultUser>,
+    /// The members that refuse clients, as of the last comparison.
+    pub refusing_clients: Vec<(NodeId, AccessMismatch)>,
+    /// When the members' settings are next compared.
+    pub next_access_comparison: Time,
     /// The node is about to stop, and gives up leadership if another node can lead.
     pub is_retiring: bool,
     /// The node refuses new batches.
@@ -62,7 +70,10 @@ impl AdminTables {
             previous_leader: None,
             next_version_proposal: now,
             next_log_members_attempt: now,
-            refuses_clients: false,
+            client_access: ClientAccess::Unknown,
+            default_user: None,
+            refusing_clients: Vec::new(),
+            next_access_comparison: now,
             is_retiring: false,
             is_stopping: false,
         }

@@ -7,9 +7,10 @@
 //!
 //! `local_state` keeps the node's verdict on itself, [`member_health`] defines a healthy member, and [`report`] is
 //! what the lifecycle is told. `backups` lets a backup be compared with other nodes. [`verdict`]
-//! judges the cluster as a whole.
+//! judges the cluster as a whole, and [`client_access`] finds the nodes that refuse its clients.
 
 pub mod backups;
+pub mod client_access;
 pub mod digests;
 pub(super) mod handshake;
 pub mod local_state;

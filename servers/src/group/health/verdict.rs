@@ -11,6 +11,7 @@ use std::sync::Arc;
 use messages::{Membership, NodeId};
 use states::{Role, quorum};
 
+use super::client_access::AccessMismatch;
 use crate::group::api::Status;
 
 /// Maximum number of combinations of failures that are examined while links are broken. It covers all
@@ -47,7 +48,7 @@ pub struct Evidence {
     /// The members that store new entries, but whose data or files are not known to be intact.
     pub unsound: Vec<NodeId>,
     /// The members that store new entries and vote, but whose settings make them refuse clients.
-    pub refusing_clients: Vec<NodeId>,
+    pub refusing_clients: Vec<(NodeId, AccessMismatch)>,
     /// The links on which messages are known not to arrive, each as sender and receiver.
     pub broken_links: Vec<(NodeId, NodeId)>,
     /// The members about whose links to other followers nothing is known, because their version is too
@@ -186,12 +187,30 @@ impl Situation {
     /// Judges the situation.
     pub fn verdict(&self) -> Verdict {
         let members = &*self.membership;
-        let serving = self.without_relying_on(&self.evidence.refusing_clients);
-        let (obstacle, survives) = (self.obstacle(), serving.tolerated_failures());
-        // Stopping a node that refuses clients only takes a vote away, and is the way to repair it.
-        let is_dispensable = |node: &NodeId| match self.evidence.refusing_clients.contains(node) {
-            true => self.is_dispensable(*node),
-            false => serving.is_dispensable(*node),
+        let refusing = &self.evidence.refusing_clients;
+        let mismatch = |node| refusing.iter().find(|it| it.0 == node).map(|it| it.1);
+        let is_misconfigured = |node| mismatch(node).is_some_and(|it| !it.is_transitional());
+        let serving = self.without_relying_on(is_misconfigured);
+        let serves = |node: &NodeId| {
+            self.is_reliable_voter(*node)
+                && !self.evidence.witnesses.contains(node)
+                && mismatch(*node).is_none()
+        };
+        let servers = members.all().filter(serves).count() as i64;
+        let (obstacle, mut survives) = (self.obstacle(), serving.tolerated_failures());
+        if !refusing.is_empty() {
+            survives = survives.min((servers - 1).max(0));
+        }
+        let is_dispensable = |node: &NodeId| match mismatch(*node) {
+            // In a tie, this may be the only node that has the clients' password.
+            Some(AccessMismatch::OtherPassword)
+                if servers == 0 && self.is_reliable_voter(*node) =>
+            {
+                false
+            }
+            // Stopping such a node only takes a vote away, and is the way to repair it.
+            _ if is_misconfigured(*node) => self.is_dispensable(*node),
+            _ => serving.is_dispensable(*node),
         };
         let hears_quorum = |leader| quorum::is_quorum(members, |it| self.are_connected(leader, it));
         let is_relied_on = |node: &NodeId| survives > 0 && self.is_reliable_voter(*node);
@@ -223,9 +242,9 @@ impl Situation {
     }
 
     /// Returns the situation in which these members still store entries, but are not healthy.
-    fn without_relying_on(&self, nodes: &[NodeId]) -> Situation {
+    fn without_relying_on(&self, is_excluded: impl Fn(NodeId) -> bool) -> Situation {
         let mut situation = self.clone();
-        let unreliable = situation.healthy.extract_if(.., |node| nodes.contains(node));
+        let unreliable = situation.healthy.extract_if(.., |node| is_excluded(*node));
         situation.evidence.unsound.extend(unreliable);
         situation
     }

@@ -48,11 +48,12 @@ impl<M: StateMachine> Server<M> {
         self.admin.must_step_down = is_held_up && self.has_only_cut_off_successors();
         self.update_campaign_eligibility();
         self.log_members();
+        self.compare_client_access();
         self.transfer_if_refusing_clients();
         self.raise_level_if_due();
         self.step_admin_requests();
         let is_fit = !self.admin.is_retiring
-            && !self.admin.refuses_clients
+            && !self.refuses_clients(self.replica().id)
             && !self.replica().is_witness()
             && self.applier.is_trusted()
             && self.integrity() == Integrity::Intact

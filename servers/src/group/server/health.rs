@@ -47,6 +47,7 @@ impl<M: StateMachine> Server<M> {
         }
         self.peers.note_report(from, &report, self.now);
         self.health.next_observation = self.now;
+        self.admin.next_access_comparison = self.now;
         if self.replica().is_witness() {
             report.digests.clear();
         }
@@ -211,6 +212,7 @@ impl<M: StateMachine> Server<M> {
             application_version: self.settings.version,
             upgrade_consent: self.admin.upgrade.consent(),
             fitness: self.reported_fitness(),
+            client_access: self.admin.client_access,
             ..report
         };
         for peer in Vec::from_iter(members.followers(id)) {
@@ -224,7 +226,6 @@ impl<M: StateMachine> Server<M> {
             Fitness::Fit if leads && self.is_disputed() && self.health.own.withholds_data() => {
                 Fitness::Disputed
             }
-            Fitness::Fit if self.admin.refuses_clients => Fitness::RefusesClients,
             fitness => fitness,
         }
     }

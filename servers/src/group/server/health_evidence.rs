@@ -40,7 +40,7 @@ impl<M: StateMachine> Server<M> {
             is_leader_new: !self.has_committed_as_leader(),
             full: members.all().filter(is_full).collect(),
             unsound: members.all().filter(is_unsound).collect(),
-            refusing_clients: members.all().filter(|it| self.refuses_clients(*it)).collect(),
+            refusing_clients: self.refusing_clients().to_vec(),
             broken_links: links.filter(|(from, to)| self.is_broken(*from, *to)).collect(),
             unreported: members.others(replica.id).filter(is_unreported).collect(),
             obstacle: self.obstacle(),

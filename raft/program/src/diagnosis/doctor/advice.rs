@@ -132,6 +132,9 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         "password-missing" => {
             format!("Give node {node} the client.password of the other nodes, and restart it.")
         }
+        "refuses-clients" => "Give all data nodes the same value of the key named in the message, \
+             and restart those that you change."
+            .into(),
         "password-revoked" => format!(
             "Set client.password on node {node} to a current password of the user default, and \
              restart it."

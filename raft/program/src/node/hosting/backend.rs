@@ -51,20 +51,15 @@ impl NodeBackend {
         Present { status, limits, obstacle: server.obstacle() }
     }
 
-    /// Returns whether the node refuses clients that it would serve if it had a password. A witness
-    /// serves none anyway.
-    fn refuses_clients(&self) -> bool {
-        self.admin.settings.kind.holds_data() && self.server.is_password_missing()
-    }
-
-    /// Keeps the node informed of the size of its next snapshot, and of whether it refuses clients.
+    /// Keeps the node informed of the size of its next snapshot, and of whom it admits.
     pub async fn report_to_node(self: Rc<Self>) {
-        let mut refuses_clients = false;
+        let mut reported = None;
         loop {
             self.admin.mailbox.note_data_size(self.server.used_memory());
-            if self.refuses_clients() != refuses_clients {
-                refuses_clients = !refuses_clients;
-                self.admin.mailbox.set_refuses_clients(refuses_clients);
+            let current = self.server.client_access(self.admin.settings.names.cluster);
+            if reported.as_ref() != Some(&current) {
+                let (access, user) = reported.insert(current).clone();
+                self.admin.mailbox.set_client_access(access, user);
             }
             lazy_timer::sleep(Duration::from_secs(1)).await;
         }
@@ -114,7 +109,9 @@ impl Backend for NodeBackend {
     }
 
     fn why_not_ready(&self) -> Option<String> {
-        let is_missing = self.refuses_clients();
+        // Settings that merely differ from those of other nodes leave a node ready, because a
+        // rolling restart that changes them would wait for it forever.
+        let is_missing = self.admin.settings.kind.holds_data() && self.server.is_password_missing();
         let missing = || is_missing.then(|| "the cluster requires client.password".to_owned());
         self.admin.why_not_ready().or_else(missing)
     }
