@@ -100,7 +100,7 @@ fn a_node_without_the_password_neither_leads_nor_is_relied_on() {
 
 /// Starts three nodes, of which the preferred leader has another value of one variable. Checks that
 /// the cluster names that node and the key, and keeps clients away from it.
-fn assert_avoided(shared: (&str, &str), value: &str, key: &str) {
+fn assert_avoided(shared: (&'static str, &'static str), value: &str, key: &str) {
     let mut cluster = Cluster::bootstrap(3, &[SECRET, shared]);
     cluster.set(3, shared.0, value);
     cluster.set(3, "RAFT_PRIORITY", "9");
