@@ -64,6 +64,10 @@ pub struct Host {
     pub is_empty: bool,
     /// Whether it has lost its disk in this cluster. After a second loss, it would wait for an hour.
     pub has_lost_disk: bool,
+    /// The hosts that its settings list.
+    pub list_in_settings: Vec<HostId>,
+    /// The hosts that they listed when its node was started.
+    pub list_in_use: Vec<HostId>,
 }
 
 impl Host {
@@ -310,6 +314,8 @@ impl<'a> Deployment<'a> {
             pinned_id: self.id_to_pin(),
             is_empty: true,
             has_lost_disk: false,
+            list_in_settings: Vec::new(),
+            list_in_use: Vec::new(),
         });
         Ok(HostId(number - 1))
     }
@@ -319,6 +325,7 @@ impl<'a> Deployment<'a> {
         self.note(format_args!("start {}", self.name(host)));
         self.hosts[host.0].node.start(&mut self.guard)?;
         self[host].is_empty = false;
+        self[host].list_in_use = self[host].list_in_settings.clone();
         let address = self.address(host);
         self.wait_for("a node does not listen", |_| Ok(TcpStream::connect(&address).map(drop)?))?;
         self.update_application();

@@ -71,6 +71,7 @@ impl Deployment<'_> {
             Vec::from_iter(variables.iter().map(|(name, value)| format!("{name}={value}\n")))
                 .concat()
         };
+        self[host].list_in_settings = listed;
         replace(&self[host].node.config, text.as_bytes())
     }
 

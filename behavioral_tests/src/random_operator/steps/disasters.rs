@@ -3,7 +3,9 @@
 use anyhow::{Result, ensure};
 
 use crate::random_operator::commands::Outcome;
-use crate::random_operator::deployment::{Deployment, Host, HostId, Role};
+use crate::random_operator::deployment::{Deployment, Host, HostId, Role, Standing};
+
+const TEMPORARY_PASSWORD: &str = "only for this command";
 
 /// Returns the option with which a recovery goes on, if it has stopped because of the archive. That
 /// may have a write that was under way when the disks were lost.
@@ -60,15 +62,66 @@ impl Deployment<'_> {
         let host = self.start_all_members()?;
         let line = format!("recover --yes{}", self.flags_without(&self.lost_hosts()));
         self.maybe_interrupt(host, &line, &self.members())?;
-        let mut outcome = self.persist(host, &line)?;
+        let mut outcome = self.persist_with_advice(host, &line)?;
         if let Some(until) = until_to_ignore_archive(&outcome) {
-            outcome = self.persist(host, &format!("{line}{until}"))?;
+            outcome = self.persist_with_advice(host, &format!("{line}{until}"))?;
         }
         let outcome = self.check_advice(outcome)?.success()?;
         self.await_new_cluster()?;
         self.check_printed_voters(&outcome)?;
         self.resume_with(&self.application.ledger().at_least(confirmed))?;
         self.pin_new_id(self.members())
+    }
+
+    /// Like [`persist`](Self::persist), but also follows the advice of two refusals that the history
+    /// explains. A removed host is demanded as long as this host's node lists it. In an open
+    /// cluster, a node that was readmitted after a lost disk cannot know that there are no users.
+    pub(super) fn persist_with_advice(&mut self, host: HostId, line: &str) -> Result<Outcome> {
+        let (mut line, mut protected) = (line.to_owned(), Vec::new());
+        let outcome = loop {
+            let outcome = self.repeat_while(host, &line, |this, outcome| {
+                outcome.is_temporary()
+                    && this.removed_host_in(outcome, host).is_none()
+                    && this.node_without_login_in(outcome).is_none()
+            })?;
+            if let Some(removed) = self.removed_host_in(&outcome, host) {
+                let flag = self.flags_without(&[removed]);
+                ensure!(!line.contains(&flag), outcome.error("asks for a node that is left out"));
+                line += &flag;
+            } else if let Some(node) = self.node_without_login_in(&outcome) {
+                ensure!(!protected.contains(&node), outcome.error("cannot log in as it advises"));
+                protected.push(node);
+                self.stop(node)?;
+                self[node].node.settings.insert("RAFT_CLIENT_PASSWORD", TEMPORARY_PASSWORD.into());
+                self[host].node.settings.insert("RAFT_PASSWORD", TEMPORARY_PASSWORD.into());
+                self.start(node)?;
+            } else {
+                break outcome;
+            }
+        };
+        if !protected.is_empty() {
+            self.write_all_settings()?;
+        }
+        for node in protected {
+            self.stop(node)?;
+            self.start(node)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Returns the former member that a refusal asks for, if the node of `host` still lists it.
+    fn removed_host_in(&self, outcome: &Outcome, host: HostId) -> Option<HostId> {
+        let name = outcome.word_after("keep it off, and add --without ")?;
+        let mut listed = self[host].list_in_use.iter().copied();
+        listed.find(|it| self[*it].standing == Standing::Retired && self.name(*it) == name)
+    }
+
+    /// Returns the member of an open cluster that has refused a command for want of a login.
+    fn node_without_login_in(&self, outcome: &Outcome) -> Option<HostId> {
+        let is_refused = self.credentials.secret.is_none()
+            && outcome.text.contains("restart it with RAFT_CLIENT_PASSWORD");
+        let name = outcome.word_after("--without ").filter(|_| is_refused)?;
+        self.members_where(|host| host.node.name == name).pop()
     }
 
     /// Starts the nodes, and returns the host on which the operator works.

@@ -225,11 +225,11 @@ impl Deployment<'_> {
         source: &mut String,
         options: &str,
     ) -> Result<Outcome> {
-        let mut outcome = self.persist(host, &format!("restore {source}{options}"))?;
+        let mut outcome = self.persist_with_advice(host, &format!("restore {source}{options}"))?;
         if outcome.text.contains("name one of") {
             let named = outcome.text.split([' ', ',']).find(|word| word.ends_with(&backup.cluster));
             *source = named.ok_or_else(|| outcome.error("omits an archive"))?.to_owned();
-            outcome = self.persist(host, &format!("restore {source}{options}"))?;
+            outcome = self.persist_with_advice(host, &format!("restore {source}{options}"))?;
         }
         // A backup of the last release has no addresses, and an emptied host knows none.
         if outcome.text.contains("Name them with --old-members") {
