@@ -3,10 +3,17 @@
 //! Each *path* of field names, such as `accounts.*.balance`, has a hash of its own: the sum over all
 //! values at that path, each mixed with its *context*, which is the keys and positions that lead to it.
 //! Nodes store and exchange these hashes, so the functions here must never change.
+//!
+//! Different fields may share a path, so a new field may change an existing hash. Each hash therefore
+//! comes with the number of values that went into it. Between two programs, differing hashes prove a
+//! changed value only if these counts are equal.
+
+use std::cmp::Ordering;
 
 /// Maximum number of paths. A value with more has only one hash.
 const MAX_PATHS: usize = 1024;
-/// Maximum number of names in a path, which recursive types would exceed. Deeper names join the context.
+/// Maximum number of names in a path, which recursive types would exceed. Of the deeper names, the
+/// last one extends the path, and the others join the context.
 const MAX_PATH_LENGTH: u32 = 16;
 
 /// The path of a digest that the application computes, and that may change with its version.
@@ -23,6 +30,9 @@ pub struct FieldHash {
     pub path: u32,
     /// The sum of the hashes of the values. Empty values add nothing.
     pub hash: u64,
+    /// How many values the hash depends on, including empty ones and those in the keys that lead to
+    /// them. It is zero unless they were [counted](FieldPath::counting).
+    pub count: u64,
     /// All these values are empty, or are the field's default.
     pub is_default: bool,
 }
@@ -51,23 +61,27 @@ pub enum Agreement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FieldPath {
     path: u32,
+    /// The path of the first [`MAX_PATH_LENGTH`] names.
+    stem: u32,
     length: u32,
     context: u64,
+    count: u64,
     is_default: bool,
 }
 
 impl FieldPath {
     /// The place of the whole value.
-    pub const ROOT: FieldPath = FieldPath { path: ROOT, length: 0, context: 0, is_default: false };
+    pub const ROOT: FieldPath =
+        FieldPath { path: ROOT, stem: ROOT, length: 0, context: 0, count: 0, is_default: false };
 
     /// Returns the place of the field whose name has this [`hash_bytes`].
     #[must_use]
     pub fn field(self, name: u64) -> FieldPath {
-        if self.is_folded() {
-            return self.at(name);
+        let path = (mix(self.stem.into(), name) as u32).max(ROOT + 1);
+        match self.is_folded() {
+            true => FieldPath { path, ..self.at(self.path.into()) },
+            false => FieldPath { path, stem: path, length: self.length + 1, ..self },
         }
-        let path = (mix(self.path.into(), name) as u32).max(ROOT + 1);
-        FieldPath { path, length: self.length + 1, ..self }
     }
 
     /// Returns the place of the element with this position, or with this hash of a key.
@@ -76,8 +90,18 @@ impl FieldPath {
         FieldPath { context: mix(self.context, key), ..self }
     }
 
-    /// Returns whether this place is so deep that all fields within it share its path.
-    pub fn is_folded(self) -> bool {
+    /// Returns this place, with each value in it adding `more` to its [`FieldHash::count`].
+    #[must_use]
+    pub fn counting(self, more: u64) -> FieldPath {
+        FieldPath { count: self.count + more, ..self }
+    }
+
+    /// Returns what a value at this place adds to its [`FieldHash::count`].
+    pub fn count(self) -> u64 {
+        self.count
+    }
+
+    fn is_folded(self) -> bool {
         self.length == MAX_PATH_LENGTH
     }
 
@@ -104,17 +128,17 @@ impl FieldHashes {
         let path = if is_stable { ROOT } else { UNSTABLE_DIGEST };
         FieldHashes {
             version: 0,
-            fields: vec![FieldHash { path, hash: digest, is_default: false }],
+            fields: vec![FieldHash { path, hash: digest, count: 0, is_default: false }],
         }
     }
 
     /// Adds a value by its hash, which must be zero if the value is empty.
     pub fn add(&mut self, place: FieldPath, value: u64) {
-        let FieldPath { path, is_default, .. } = place;
+        let FieldPath { path, count, is_default, .. } = place;
         // A new field that shares its path with others must not change their hash.
         let is_ignored = value == 0 || (is_default && place.is_folded());
         let hash = if is_ignored { 0 } else { place.hash(value) };
-        self.add_field(FieldHash { path, hash, is_default: is_default || value == 0 });
+        self.add_field(FieldHash { path, hash, count, is_default: is_default || value == 0 });
     }
 
     /// Adds all values of `other`.
@@ -127,11 +151,13 @@ impl FieldHashes {
             Ok(place) => {
                 let field = &mut self.fields[place];
                 field.hash = field.hash.wrapping_add(new.hash);
+                field.count = field.count.wrapping_add(new.count);
                 field.is_default &= new.is_default;
             }
             Err(_) if self.is_collapsed() || new.path == COLLAPSED || self.is_full() => {
                 let hash = self.total().wrapping_add(new.hash);
-                self.fields = vec![FieldHash { path: COLLAPSED, hash, is_default: false }];
+                self.fields =
+                    vec![FieldHash { path: COLLAPSED, hash, count: 0, is_default: false }];
             }
             Err(place) => self.fields.insert(place, new),
         }
@@ -168,39 +194,50 @@ impl FieldHashes {
         Some(&self.fields[place])
     }
 
-    /// Compares two values. A field that only one of them has must hold its default, or belong to
-    /// the higher version, whose defaults may be unknown. A single hash for too many paths cannot
-    /// tell such a field from a difference.
+    /// Compares two values. Fields that only one of them has must hold their defaults, or belong to
+    /// the higher version, whose defaults may be unknown. A hash that includes such fields along with
+    /// others shows neither a difference nor an agreement.
     pub fn compare(&self, other: &FieldHashes) -> Agreement {
         if self.fields.is_empty() || other.fields.is_empty() {
             return Agreement::Unknown;
         }
-        let is_comparable = |path| path != UNSTABLE_DIGEST || self.version == other.version;
-        let is_within = |one: &FieldHashes, two: &FieldHashes| {
-            let mut fields = one.fields.iter().filter(|field| is_comparable(field.path));
-            fields.all(|field| match two.get(field.path) {
-                Some(theirs) => theirs.hash == field.hash,
-                None => field.is_default || one.version > two.version,
-            })
+        if self.is_collapsed() || other.is_collapsed() {
+            return match (self.total() == other.total(), self.version == other.version) {
+                (true, _) => Agreement::Equal,
+                (false, true) => Agreement::Different,
+                (false, false) => Agreement::Unknown,
+            };
+        }
+        let own = self.fields.iter().map(|field| self.compare_field(field, other));
+        let theirs = other.fields.iter().map(|field| other.compare_field(field, self));
+        own.chain(theirs).fold(Agreement::Equal, |all, one| match (all, one) {
+            (Agreement::Different, _) | (_, Agreement::Equal) => all,
+            _ => one,
+        })
+    }
+
+    fn compare_field(&self, field: &FieldHash, other: &FieldHashes) -> Agreement {
+        if field.path == UNSTABLE_DIGEST && self.version != other.version {
+            return Agreement::Unknown;
+        }
+        let Some(theirs) = other.get(field.path) else {
+            let is_added = field.is_default || self.version > other.version;
+            return if is_added { Agreement::Equal } else { Agreement::Different };
         };
-        let is_equal = match self.is_collapsed() || other.is_collapsed() {
-            true if self.total() == other.total() => true,
-            true if self.version != other.version => return Agreement::Unknown,
-            true => false,
-            false => is_within(self, other) && is_within(other, self),
-        };
-        match is_equal {
-            false => Agreement::Different,
-            true if [self, other].iter().all(|it| is_comparable(it.fields[0].path)) => {
-                Agreement::Equal
-            }
-            true => Agreement::Unknown,
+        let more = field.count.cmp(&theirs.count);
+        let may_be_added = more != Ordering::Equal
+            && (more == self.version.cmp(&other.version)
+                || (field.is_default && theirs.is_default));
+        match (field.hash == theirs.hash, may_be_added) {
+            (true, _) => Agreement::Equal,
+            (false, true) => Agreement::Unknown,
+            (false, false) => Agreement::Different,
         }
     }
 
     /// Returns the approximate encoded size in bytes.
     pub fn size(&self) -> usize {
-        16 * self.fields.len()
+        20 * self.fields.len()
     }
 }
 

@@ -111,7 +111,7 @@ record! { OutcomeRecord [index, outcome; kind, digest] }
 
 record! { FieldHashes [version, fields] }
 
-record! { FieldHash [path, hash, is_default] }
+record! { FieldHash [path, hash, is_default; count] }
 
 kinds! { DigestKind {
     1 [] (Absent)

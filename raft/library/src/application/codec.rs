@@ -20,7 +20,7 @@ use super::digest::fingerprint;
 use super::fields::Fields;
 use super::losses::{self, Loss};
 use super::nesting::{MAX_DECODED_DEPTH, MAX_DEPTH, SHALLOW_DEPTH, on_large_stack};
-use super::stored_fields::StoredFields;
+use super::stored_fields::{StoredFields, Verdict};
 use super::{Application, Untyped, context, exact};
 use crate::MAX_COMMAND;
 
@@ -33,10 +33,6 @@ const EXACT_REPLIES: Level = Level::TWELFTH;
 const NOT_MESSAGEPACK: u8 = 0xc1;
 /// The second byte of a value in the exact encoding.
 const EXACT: u8 = 0xff;
-
-/// How often a state that seems changed is decoded again. Hashes that vary, because they depend on
-/// the order of a hash map, must not keep a program from loading its own snapshot.
-const REPEATED_READS: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
@@ -224,20 +220,14 @@ pub fn read_and_check<T: Serialize + DeserializeOwned>(
     allows_more_fields: bool,
 ) -> Result<(T, Option<Loss>), String> {
     let value = read(bytes)?;
-    if let Some(own) = StoredFields::of(&value) {
-        let loss = stored.find_loss(&value, &own, allows_more_fields);
+    let check = |own| stored.check(&own, allows_more_fields);
+    let loss = match StoredFields::of(&value).map_or(Verdict::Unknown, check) {
+        Verdict::Kept => None,
         // Types with the same encoding, such as an array and a list, may have different hashes.
-        if loss.is_none() || encode_like(bytes, &value)? == bytes {
-            return Ok((value, None));
-        }
-        let is_repeated =
-            |_| read::<T>(bytes).is_ok_and(|it| StoredFields::of(&it).is_some_and(|it| it == own));
-        if !matches!(loss, Some(Loss::Value(_))) || (0..REPEATED_READS).all(is_repeated) {
-            return Ok((value, loss));
-        }
-    }
-    drop(value);
-    read_and_compare(bytes, allows_more_fields)
+        Verdict::Lost(loss) => (encode_like(bytes, &value)? != bytes).then_some(loss),
+        Verdict::Unknown => losses::find(bytes, &encode_like(bytes, &value)?, allows_more_fields)?,
+    };
+    Ok((value, loss))
 }
 
 fn encode_like<T: Serialize>(bytes: &[u8], value: &T) -> Result<Vec<u8>, String> {

@@ -1,32 +1,49 @@
 //! Computes the [`FieldHashes`] of any serializable value. They are stored, so they must never
 //! change for a value. They do not depend on types, so that a field can be widened, wrapped or
 //! flattened.
+//!
+//! The order of a sequence is ignored, since serde does not tell a list that a value holds from one
+//! that its `Serialize` has collected from a hash map.
+//!
+//! Each value adds once to its own path, and its parts add to longer paths. A collection's own value
+//! is its length. More elements or another variant thus change a hash whose count stays the same,
+//! and are not taken for new fields.
 
 use std::any::type_name;
-use std::ptr;
+use std::ops::Add;
 
 use messages::field_hashes::{FieldHashes, FieldPath, hash_bytes, hash_float, hash_integer};
 use serde::de::value::Error;
 use serde::ser::{self, Error as _, SerializeMap as _};
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::digest::is_list;
 use super::nesting::MAX_DEPTH;
 
-/// The path component that stands for all elements of a collection.
+/// The path component that stands for all elements of a collection or tuple.
 const ELEMENTS: u64 = 1;
 /// The path component that says whether an `Option` has content. The content has the path of the
 /// `Option` itself, so that making a field optional only adds a path.
 const IS_SOME: u64 = 2;
-/// The value that stands for the presence of an element, or of the content of an `Option`.
+/// The path component that stands for all keys of a map.
+const KEYS: u64 = 3;
+/// The path component for the hashes of whole elements or keys.
+const WHOLE: u64 = 4;
+/// The value that stands for the content of an `Option`.
 const PRESENT: u64 = 1;
 
-type Hashed = Result<(), Error>;
+type Hashed = Result<Total, Error>;
 
 /// Receives the hash of each part of a value.
 pub trait Sink {
     /// Adds a value by its hash, which is zero if the value is empty.
     fn add(&mut self, place: FieldPath, value: u64);
+
+    /// Adds the hash of an element that has several parts. It shows which of them belong together.
+    fn add_whole(&mut self, _place: FieldPath, _value: u64) {}
+
+    /// Called after a sequence whose type is known to be a list or a set.
+    fn add_order(&mut self, _place: FieldPath, _kind: Sequence, _order: Order) {}
 
     /// Called before the value of a struct's field.
     fn enter(&mut self, _name: &'static str) {}
@@ -38,75 +55,85 @@ impl Sink for FieldHashes {
     fn add(&mut self, place: FieldPath, value: u64) {
         FieldHashes::add(self, place, value);
     }
+
+    fn add_whole(&mut self, place: FieldPath, value: u64) {
+        FieldHashes::add(self, place, value);
+    }
 }
 
-/// The sequences in which the order of the elements counts.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Order {
-    Never,
-    /// Lists that the value itself holds. A list that `Serialize` builds on the fly may come from a
-    /// hash map, whose order differs between equal values.
-    HeldLists,
-    Always,
+impl Sink for () {
+    fn add(&mut self, _: FieldPath, _: u64) {}
+}
+
+/// A kind of sequence. It is known only from the name of a type, so no field's hash depends on it.
+#[derive(Clone, Copy)]
+pub enum Sequence {
+    List,
+    Set,
+}
+
+impl Sequence {
+    fn of<I>() -> Option<Sequence> {
+        let is_set = type_name::<I>().split('<').next().is_some_and(|name| name.ends_with("Set"));
+        is_list::<I>().then_some(Sequence::List).or(is_set.then_some(Sequence::Set))
+    }
+}
+
+/// The hashes of a sequence without its order, and with it.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Order {
+    pub content: u64,
+    pub ordered: u64,
+}
+
+/// The hash of a value with all its parts, and their number.
+#[derive(Clone, Copy, Default)]
+struct Total {
+    hash: u64,
+    count: u64,
+}
+
+impl Add for Total {
+    type Output = Total;
+
+    fn add(self, other: Total) -> Total {
+        Total { hash: self.hash.wrapping_add(other.hash), count: self.count + other.count }
+    }
 }
 
 /// Returns the field hashes of a state, or empty hashes if it cannot be serialized.
 pub fn of_state(state: &impl Serialize) -> FieldHashes {
     let mut hashes = FieldHashes::default();
-    hash(state, FieldPath::ROOT, Order::HeldLists, &mut hashes).map(|()| hashes).unwrap_or_default()
+    hash(state, FieldPath::ROOT, &mut hashes).map(|()| hashes).unwrap_or_default()
 }
 
-/// Adds the hashes of a reply. `place` is the position of its command within the log entry. The
-/// order of lists is ignored, because they may have been collected from hash maps.
+/// Adds the hashes of a reply. `place` is the position of its command within the log entry.
 pub fn add_reply(reply: &impl Serialize, place: usize, hashes: &mut FieldHashes) {
     // Ignore the error: a reply that cannot be serialized fails in the same way on all nodes.
-    drop(hash(reply, FieldPath::ROOT.at(place as u64), Order::Never, hashes));
+    drop(hash(reply, FieldPath::ROOT.at(place as u64), hashes));
 }
 
 /// Passes the hashes of all parts of a value to `sink`.
-// Neither function is inlined, so that `stack_base` separates the caller's variables from those of
-// the value's `Serialize` implementations.
-#[inline(never)]
-pub fn hash<T: Serialize>(
-    value: &T,
-    place: FieldPath,
-    order: Order,
-    sink: &mut dyn Sink,
-) -> Hashed {
-    #[inline(never)]
-    fn run(value: &impl Serialize, hasher: Hasher<'_>) -> Hashed {
-        value.serialize(hasher)
-    }
-    let marker = 0;
-    run(
-        value,
-        Hasher { sink, place, depth: 0, order, type_name: type_name::<T>(), stack_base: &marker },
-    )
-}
-
-/// Returns whether `part` is a local variable of a function that was called after `stack_base` was
-/// declared.
-#[inline(never)]
-fn is_temporary<T: ?Sized>(part: &T, stack_base: &u8) -> bool {
-    let marker = 0_u8;
-    let [base, top] = [stack_base, &marker].map(|it| ptr::from_ref(it).addr());
-    (base.min(top)..base.max(top)).contains(&ptr::from_ref(part).addr())
+pub fn hash(value: &impl Serialize, place: FieldPath, sink: &mut dyn Sink) -> Result<(), Error> {
+    value.serialize(Hasher { sink, place: place.counting(1), depth: 0, is_key: false }).map(drop)
 }
 
 struct Hasher<'a> {
     sink: &'a mut dyn Sink,
     place: FieldPath,
     depth: usize,
-    order: Order,
-    /// The type of the part that is being hashed.
-    type_name: &'static str,
-    stack_base: &'a u8,
+    /// Whether this is part of a map's key. Order counts there, since a hash map cannot be a key.
+    is_key: bool,
 }
 
 impl<'a> Hasher<'a> {
-    fn leaf(self, value: u64) -> Hashed {
-        self.sink.add(self.place, value);
-        Ok(())
+    fn add(&mut self, place: FieldPath, value: u64) -> Total {
+        self.sink.add(place, value);
+        Total { hash: if value == 0 { 0 } else { place.hash(value) }, count: 1 }
+    }
+
+    fn leaf(mut self, value: u64) -> Hashed {
+        Ok(self.add(self.place, value))
     }
 
     /// Hashes a part of the value.
@@ -114,47 +141,36 @@ impl<'a> Hasher<'a> {
         if self.depth == MAX_DEPTH {
             return Err(Error::custom("the value is nested too deeply"));
         }
-        let (Hasher { depth, order, stack_base, .. }, type_name) = (&*self, type_name::<T>());
-        // The elements of any collection arrive as temporary references.
-        let is_built = *order == Order::HeldLists
-            && !type_name.starts_with('&')
-            && is_temporary(part, stack_base);
-        let (depth, stack_base) = (depth + 1, *stack_base);
-        let order = if is_built { Order::Never } else { *order };
-        part.serialize(Hasher { sink: self.sink, place, depth, order, type_name, stack_base })
+        part.serialize(Hasher {
+            sink: self.sink,
+            place,
+            depth: self.depth + 1,
+            is_key: self.is_key,
+        })
     }
 
-    /// Prepares for a collection of type `I`. It was built on the fly if the current part has
-    /// another type, or if its elements are borrowed.
-    fn collection<I>(self) -> Hasher<'a> {
-        let name = type_name::<I>().trim_start_matches('&');
-        let is_built = self.order == Order::HeldLists
-            && (!self.type_name.contains(name) || name.contains('&'));
-        Hasher { order: if is_built { Order::Never } else { self.order }, ..self }
-    }
-
-    fn variant(self, name: &str) -> Hasher<'a> {
-        let name = hash_bytes(name.as_bytes());
-        self.sink.add(self.place, name);
-        Hasher { place: self.place.field(name), ..self }
+    /// Hashes a part that has the same place as its siblings. Without a hash of the whole part, they
+    /// could exchange the values of a field unnoticed.
+    fn member<T: Serialize + ?Sized>(&mut self, place: FieldPath, part: &T) -> Hashed {
+        let total = self.part(place, part)?;
+        if total.count == 1 {
+            return Ok(total);
+        }
+        let place = place.field(WHOLE).counting(total.count);
+        self.sink.add_whole(place, total.hash);
+        Ok(Total { hash: if total.hash == 0 { 0 } else { place.hash(total.hash) }, ..total })
     }
 
     fn parts(self, shape: Shape) -> Result<Parts<'a>, Error> {
-        self.sink.add(self.place, 0);
-        Ok(Parts { hasher: self, shape, key: 0 })
+        let (total, key) = Default::default();
+        Ok(Parts { hasher: self, shape, total, key, length: 0 })
     }
 
-    fn sequence(self, is_list: bool) -> Result<Parts<'a>, Error> {
-        let is_ordered = self.order == Order::Always || (self.order == Order::HeldLists && is_list);
-        self.parts(if is_ordered { Shape::List } else { Shape::Set })
-    }
-
-    fn key<T: Serialize + ?Sized>(&self, key: &T) -> Result<u64, Error> {
-        let mut hashes = FieldHashes::default();
-        let Hasher { place, depth, type_name, stack_base, .. } = *self;
-        let order = Order::HeldLists;
-        let mut hasher = Hasher { sink: &mut hashes, place, depth, order, type_name, stack_base };
-        hasher.part(FieldPath::ROOT, key).map(|()| hashes.as_key())
+    fn variant(mut self, name: &str, shape: Shape) -> Result<Parts<'a>, Error> {
+        let name = hash_bytes(name.as_bytes());
+        let total = self.add(self.place, name);
+        let parts = Hasher { place: self.place.field(name), ..self }.parts(shape)?;
+        Ok(Parts { total, ..parts })
     }
 }
 
@@ -163,41 +179,49 @@ enum Shape {
     /// A struct, also one with flattened fields, which serde presents as a map without a length.
     Fields,
     Tuple,
-    List,
-    Set,
+    Sequence,
     Map,
 }
 
 struct Parts<'a> {
     hasher: Hasher<'a>,
     shape: Shape,
-    /// The current part's position, or the hash of its key.
-    key: u64,
+    total: Total,
+    /// The current part's key or name.
+    key: Total,
+    length: u64,
 }
 
 impl Parts<'_> {
     fn add<T: Serialize + ?Sized>(&mut self, part: &T) -> Hashed {
-        let whole = self.hasher.place;
-        self.key += u64::from(matches!(self.shape, Shape::Tuple | Shape::List));
-        let place = match self.shape {
-            Shape::Fields => whole.field(self.key),
-            Shape::Tuple => whole.at(self.key),
-            Shape::List | Shape::Set | Shape::Map => {
-                self.hasher.sink.add(whole.at(self.key), PRESENT);
-                whole.at(self.key).field(ELEMENTS)
-            }
-        };
-        self.hasher.part(place, part)
+        let Parts { hasher, key, .. } = self;
+        let (whole, elements) = (hasher.place, hasher.place.field(ELEMENTS));
+        self.length += 1;
+        let total = match self.shape {
+            Shape::Fields => hasher.part(whole.field(key.hash), part),
+            Shape::Sequence if !hasher.is_key => hasher.member(elements, part),
+            Shape::Sequence | Shape::Tuple => hasher.part(elements.at(self.length), part),
+            // A new field in the key changes the hashes of the value, so it counts there too.
+            Shape::Map => hasher.part(elements.at(key.hash).counting(key.count), part),
+        }?;
+        self.total = self.total + total;
+        Ok(total)
+    }
+
+    fn finish(mut self) -> Hashed {
+        let is_collection = matches!(self.shape, Shape::Sequence | Shape::Map);
+        let length = if is_collection { self.length } else { 0 };
+        Ok(self.total + self.hasher.add(self.hasher.place, hash_integer(length.into())))
     }
 }
 
-/// Returns the same hash as [`Hasher::key`] does for a field's name, but without allocating.
-fn hash_field_name(name: &str) -> u64 {
-    FieldPath::ROOT.hash(hash_bytes(name.as_bytes()))
+/// Returns the same hash as a flattened field's name has as a key.
+fn hash_field_name(name: &str) -> Total {
+    Total { hash: FieldPath::ROOT.hash(hash_bytes(name.as_bytes())), count: 1 }
 }
 
 impl<'a> Serializer for Hasher<'a> {
-    type Ok = ();
+    type Ok = Total;
     type Error = Error;
     compound_types!(Parts<'a>);
 
@@ -219,13 +243,12 @@ impl<'a> Serializer for Hasher<'a> {
         serialize_str(value: &str) = self.serialize_bytes(value.as_bytes());
         serialize_bytes(value: &[u8]) = self.leaf(hash_bytes(value));
         serialize_none() = {
-            self.sink.add(self.place.field(IS_SOME), 0);
-            self.leaf(0)
+            let mut hasher = self;
+            Ok(hasher.add(hasher.place.field(IS_SOME), 0) + hasher.leaf(0)?)
         };
         serialize_some<T>(value: &T) = {
             let mut hasher = self;
-            hasher.sink.add(hasher.place.field(IS_SOME), PRESENT);
-            hasher.part(hasher.place, value)
+            Ok(hasher.add(hasher.place.field(IS_SOME), PRESENT) + hasher.part(hasher.place, value)?)
         };
         serialize_unit() = self.leaf(0);
         serialize_unit_struct(_: &str) = self.leaf(0);
@@ -234,23 +257,33 @@ impl<'a> Serializer for Hasher<'a> {
             let mut hasher = self;
             hasher.part(hasher.place, value)
         };
-        serialize_newtype_variant<T>(name: &'static str, _: u32, variant: &str, value: &T) =
-            self.variant(variant).serialize_newtype_struct(name, value);
+        serialize_newtype_variant<T>(_: &str, _: u32, variant: &str, value: &T) = {
+            let (mut hasher, name) = (self, hash_bytes(variant.as_bytes()));
+            Ok(hasher.add(hasher.place, name) + hasher.part(hasher.place.field(name), value)?)
+        };
     }
 
     methods! { self -> Result<Parts<'a>, Error>:
-        serialize_seq(_: Option<usize>) = self.sequence(false);
+        serialize_seq(_: Option<usize>) = self.parts(Shape::Sequence);
         serialize_tuple(_: usize) = self.parts(Shape::Tuple);
         serialize_tuple_struct(_: &str, _: usize) = self.parts(Shape::Tuple);
-        serialize_tuple_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant).parts(Shape::Tuple);
+        serialize_tuple_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant, Shape::Tuple);
         serialize_map(length: Option<usize>) = self.parts(length.map_or(Shape::Fields, |_| Shape::Map));
         serialize_struct(_: &str, _: usize) = self.parts(Shape::Fields);
-        serialize_struct_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant).parts(Shape::Fields);
+        serialize_struct_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant, Shape::Fields);
     }
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Hashed {
-        let mut parts = self.collection::<I>().sequence(is_list::<I>())?;
-        elements.into_iter().try_for_each(|element| parts.add(&element))
+        let (mut parts, mut ordered) = (self.parts(Shape::Sequence)?, FieldPath::ROOT);
+        for element in elements {
+            ordered = ordered.at(parts.add(&element)?.hash);
+        }
+        if let Some(kind) = Sequence::of::<I>() {
+            let Hasher { sink, place, .. } = &mut parts.hasher;
+            let order = Order { content: place.hash(parts.total.hash), ordered: ordered.hash(0) };
+            sink.add_order(*place, kind, order);
+        }
+        parts.finish()
     }
 
     fn collect_map<K, V, I>(self, entries: I) -> Hashed
@@ -259,8 +292,9 @@ impl<'a> Serializer for Hasher<'a> {
         V: Serialize,
         I: IntoIterator<Item = (K, V)>,
     {
-        let mut parts = self.collection::<I>().parts(Shape::Map)?;
-        entries.into_iter().try_for_each(|(key, value)| parts.serialize_entry(&key, &value))
+        let mut parts = self.parts(Shape::Map)?;
+        entries.into_iter().try_for_each(|(key, value)| parts.serialize_entry(&key, &value))?;
+        parts.finish()
     }
 
     fn is_human_readable(&self) -> bool {
@@ -271,15 +305,15 @@ impl<'a> Serializer for Hasher<'a> {
 macro_rules! sequences {
     ($($trait:ident::$method:ident)+) => {
         $(impl ser::$trait for Parts<'_> {
-            type Ok = ();
+            type Ok = Total;
             type Error = Error;
 
-            fn $method<T: Serialize + ?Sized>(&mut self, part: &T) -> Hashed {
-                self.add(part)
+            fn $method<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<(), Error> {
+                self.add(part).map(drop)
             }
 
             fn end(self) -> Hashed {
-                Ok(())
+                self.finish()
             }
         })+
     };
@@ -295,23 +329,23 @@ sequences! {
 macro_rules! structs {
     ($($trait:ident)+) => {
         $(impl ser::$trait for Parts<'_> {
-            type Ok = ();
+            type Ok = Total;
             type Error = Error;
 
-            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, part: &T) -> Hashed {
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, part: &T) -> Result<(), Error> {
                 self.key = hash_field_name(name);
                 self.hasher.sink.enter(name);
-                self.add(part).map(|()| self.hasher.sink.leave())
+                self.add(part).map(|_| self.hasher.sink.leave())
             }
 
             /// Hashes a skipped field as empty, to distinguish it from a field that the program
             /// does not know.
-            fn skip_field(&mut self, name: &'static str) -> Hashed {
+            fn skip_field(&mut self, name: &'static str) -> Result<(), Error> {
                 self.serialize_field(name, &())
             }
 
             fn end(self) -> Hashed {
-                Ok(())
+                self.finish()
             }
         })+
     };
@@ -320,18 +354,26 @@ macro_rules! structs {
 structs! { SerializeStruct SerializeStructVariant }
 
 impl ser::SerializeMap for Parts<'_> {
-    type Ok = ();
+    type Ok = Total;
     type Error = Error;
 
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Hashed {
-        self.hasher.key(key).map(|key| self.key = key)
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
+        let (place, depth) = (self.hasher.place, self.hasher.depth);
+        let mut hasher = Hasher { sink: self.hasher.sink, place, depth, is_key: true };
+        if self.shape == Shape::Map {
+            self.key = hasher.member(place.field(KEYS), key)?;
+            self.total = self.total + self.key;
+        } else {
+            self.key = Hasher { sink: &mut (), ..hasher }.part(FieldPath::ROOT, key)?;
+        }
+        Ok(())
     }
 
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Hashed {
-        self.add(value)
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        self.add(value).map(drop)
     }
 
     fn end(self) -> Hashed {
-        Ok(())
+        self.finish()
     }
 }

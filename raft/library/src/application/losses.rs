@@ -1,9 +1,10 @@
 //! Finds stored data that a program would lose by decoding it. Serde ignores unknown fields, and a
 //! type may narrow a value. The decoded value is therefore encoded again, and each stored value is
 //! looked up in the result by its path. Paths exclude positions in sequences, since sets have no
-//! order. This checks commands, and snapshots without [hashes](super::stored_fields).
+//! order. This checks commands, and snapshots whose [hashes](super::stored_fields) are missing or
+//! cannot decide.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 
 use messages::field_hashes::{FieldPath, hash_bytes, hash_float, hash_integer};
@@ -50,9 +51,18 @@ pub fn find(stored: &[u8], own: &[u8], allows_more_fields: bool) -> Result<Optio
     if stored == own || sum(stored)? == sum(own)? {
         return Ok(None);
     }
-    let mut counts = Counts::default();
+    let [mut counts, mut stored_counts] = [Counts::default(), Counts::default()];
     walk(own, &mut counts)?;
-    let mut search = LossSearch { counts, allows_more_fields, ..LossSearch::default() };
+    walk(stored, &mut stored_counts)?;
+    let is_reduced = |key: &u64| stored_counts.keys.get(key) > counts.keys.get(key);
+    let reduced = HashSet::from_iter(counts.keys.keys().copied().filter(is_reduced));
+    let mut changes = ChangeSearch { stored: stored_counts, reduced, ..ChangeSearch::default() };
+    if !changes.reduced.is_empty() {
+        walk(own, &mut changes)?;
+    }
+    let ChangeSearch { reduced, loss, .. } = changes;
+    let mut search =
+        LossSearch { counts, reduced, allows_more_fields, loss, ..LossSearch::default() };
     walk(stored, &mut search)?;
     let is_filled = !allows_more_fields && search.counts.values.values().any(|count| *count > 0);
     Ok(search.loss.or(search.dropped.filter(|_| is_filled).map(Loss::Replaced)))
@@ -95,26 +105,53 @@ impl Observer for HashSum {
     }
 }
 
-/// Collects a key's hash, which ignores empty fields, and its text.
-struct KeyCollector<'a>(u64, &'a mut String);
+/// Collects a key's hash and its text. A key may gain fields, so these are no part of its hash, and
+/// are passed on like those of a value.
+struct KeyCollector<'a> {
+    hash: u64,
+    name: &'a mut String,
+    map: &'a mut dyn Observer,
+    map_place: FieldPath,
+    /// The number of the key's fields that enclose the current value.
+    depth: usize,
+}
 
 impl Observer for KeyCollector<'_> {
     fn value(&mut self, hash: u64) {
-        self.0 = self.0.wrapping_add(hash);
+        match self.depth {
+            0 => self.hash = self.hash.wrapping_add(hash),
+            _ => self.map.value(self.map_place.hash(hash)),
+        }
+    }
+
+    fn empty(&mut self, hash: u64) {
+        if self.depth > 0 {
+            self.map.empty(self.map_place.hash(hash));
+        }
+    }
+
+    fn enter(&mut self, hash: u64, name: &str) {
+        self.depth += 1;
+        self.map.enter(self.map_place.hash(hash), name);
+    }
+
+    fn leave(&mut self) {
+        self.depth -= 1;
+        self.map.leave();
     }
 
     fn text(&mut self, text: &str) {
-        self.1.clear();
-        self.1.extend(text.chars().take(MAX_NAME_CHARS));
+        self.name.clear();
+        self.name.extend(text.chars().take(MAX_NAME_CHARS));
     }
 }
 
-/// The hashes of the values and keys in the re-encoded value.
+/// How often each value and key occurs, by its hash.
 #[derive(Default)]
 struct Counts {
     values: HashMap<u64, u64>,
     empties: HashMap<u64, u64>,
-    keys: std::collections::HashSet<u64>,
+    keys: HashMap<u64, u64>,
 }
 
 impl Observer for Counts {
@@ -127,7 +164,53 @@ impl Observer for Counts {
     }
 
     fn enter(&mut self, hash: u64, _: &str) {
-        self.keys.insert(hash);
+        *self.keys.entry(hash).or_default() += 1;
+    }
+}
+
+/// Removes one occurrence of `hash`, and returns whether there was any.
+fn take(counts: &mut HashMap<u64, u64>, hash: u64) -> bool {
+    counts.get_mut(&hash).filter(|count| **count > 0).map(|count| *count -= 1).is_some()
+}
+
+/// Looks for changed values in fields that the program has in fewer places than the stored value,
+/// such as in only one of two variants. A stored value that is missing there may have been dropped
+/// with its field, but each remaining value must be a stored one.
+#[derive(Default)]
+struct ChangeSearch {
+    stored: Counts,
+    /// The keys of those fields.
+    reduced: HashSet<u64>,
+    /// For each field that leads to the current value, its name if it is one of them.
+    path: Vec<Option<String>>,
+    loss: Option<Loss>,
+}
+
+impl ChangeSearch {
+    fn check(&mut self, is_stored: bool) {
+        if !is_stored && self.loss.is_none() {
+            self.loss = self.path.iter().flatten().next().cloned().map(Loss::Value);
+        }
+    }
+}
+
+impl Observer for ChangeSearch {
+    fn value(&mut self, hash: u64) {
+        let is_stored = take(&mut self.stored.values, hash);
+        self.check(is_stored);
+    }
+
+    fn empty(&mut self, hash: u64) {
+        let is_stored = take(&mut self.stored.empties, hash);
+        self.check(is_stored);
+    }
+
+    fn enter(&mut self, hash: u64, name: &str) {
+        self.path.push(self.reduced.contains(&hash).then(|| name.to_owned()));
+    }
+
+    fn leave(&mut self) {
+        self.path.pop();
     }
 }
 
@@ -135,11 +218,15 @@ impl Observer for Counts {
 #[derive(Default)]
 struct LossSearch {
     counts: Counts,
+    /// The keys of the fields that the program has in fewer places than the stored value.
+    reduced: HashSet<u64>,
     allows_more_fields: bool,
     /// The field names that lead to the current value.
     path: Vec<String>,
     /// The index in `path` of the first name that the program lacks.
     missing: Option<usize>,
+    /// The index in `path` of the first name that it may lack in this place.
+    doubtful: Option<usize>,
     dropped: Option<String>,
     loss: Option<Loss>,
 }
@@ -159,18 +246,20 @@ impl LossSearch {
 
 impl Observer for LossSearch {
     fn value(&mut self, hash: u64) {
-        match (self.missing, self.counts.values.get_mut(&hash)) {
-            (Some(place), _) => self.lose_field(place),
-            (None, Some(count @ 1..)) => *count -= 1,
-            (None, _) => self.lose_value(),
+        if self.missing.is_some() || !take(&mut self.counts.values, hash) {
+            match self.missing.or(self.doubtful) {
+                Some(place) => self.lose_field(place),
+                None => self.lose_value(),
+            }
         }
     }
 
     fn empty(&mut self, hash: u64) {
-        match (self.missing, self.counts.empties.get_mut(&hash)) {
-            (Some(_), _) => {}
-            (None, Some(count @ 1..)) => *count -= 1,
-            (None, _) => self.lose_value(),
+        if self.missing.is_none() && !take(&mut self.counts.empties, hash) {
+            match self.doubtful {
+                Some(place) => _ = self.dropped.get_or_insert_with(|| self.path[place].clone()),
+                None => self.lose_value(),
+            }
         }
     }
 
@@ -178,7 +267,10 @@ impl Observer for LossSearch {
         match self.missing {
             // The nested name may be a map key, which is data even if its value is empty.
             Some(place) => self.lose_field(place),
-            None if self.counts.keys.contains(&hash) => {}
+            None if self.reduced.contains(&hash) => {
+                _ = self.doubtful.get_or_insert(self.path.len())
+            }
+            None if self.counts.keys.contains_key(&hash) => {}
             None => {
                 self.missing = Some(self.path.len());
                 self.dropped.get_or_insert_with(|| name.to_owned());
@@ -190,6 +282,7 @@ impl Observer for LossSearch {
     fn leave(&mut self) {
         self.path.pop();
         self.missing.take_if(|place| *place == self.path.len());
+        self.doubtful.take_if(|place| *place == self.path.len());
     }
 }
 
@@ -273,14 +366,20 @@ impl<'de> Visitor<'de> for Walker<'_> {
     fn visit_map<M: MapAccess<'de>>(self, mut entries: M) -> Result<(), M::Error> {
         let mut name = String::new();
         loop {
-            let mut key = KeyCollector(0, &mut name);
+            let mut key = KeyCollector {
+                hash: 0,
+                name: &mut name,
+                map: self.observer,
+                map_place: self.place,
+                depth: 0,
+            };
             if entries
                 .next_key_seed(Walker { observer: &mut key, place: FieldPath::ROOT })?
                 .is_none()
             {
                 return Ok(());
             }
-            let place = self.place.at(key.0);
+            let place = self.place.at(key.hash);
             self.observer.enter(place.hash(0), &name);
             entries.next_value_seed(Walker { observer: self.observer, place })?;
             self.observer.leave();

@@ -26,7 +26,7 @@ pub const LAST_CHUNK: u8 = b'.';
 /// Snapshots begin with this chunk from level 14 on.
 pub const VERSION_CHUNK: u8 = b'v';
 /// The last byte of the chunks that follow the header, and hold [`StoredFields`] in MessagePack.
-/// There are none if the state is too wide or too deep.
+/// There are none if the state is too wide.
 pub const FIELDS_CHUNK: u8 = b'f';
 /// Maximum nesting depth of a state whose snapshots are not verified. It is lower than usual,
 /// because no trial decoding would detect a state that is too deep to read back, and the exact

@@ -8,50 +8,85 @@ use messages::field_hashes::FieldPath;
 use serde::{Deserialize, Serialize};
 use servers::os::panics::catch;
 
-use super::field_hashes::{self, Order, Sink};
+use super::field_hashes::{self, Order, Sequence, Sink};
 use super::losses::Loss;
 
 /// Maximum number of paths. A flattened map has one for each key, and a tree one for each branch.
 const MAX_PATHS: usize = 16 << 10;
 
 /// The hashes of a state, by their paths.
-#[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct StoredFields(BTreeMap<u32, Field>);
 
-#[derive(PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Field {
     /// The names that lead to the field, joined by dots.
     name: String,
     hash: u64,
+    /// How many values the hash depends on.
+    count: u64,
     /// Whether the field is empty, or as in the program's initial state.
     is_default: bool,
+    lists: Order,
+    #[serde(skip)]
+    sets: Order,
+}
+
+impl Field {
+    /// Returns whether the lists of this stored field are loaded as sets, in another order. A list
+    /// that stays a list may come from a hash map, so its order proves nothing.
+    fn is_reordered_in(&self, own: &Field) -> bool {
+        self.lists.content != own.lists.content
+            && self.lists.content == own.sets.content
+            && self.lists.ordered != own.sets.ordered
+    }
+}
+
+/// What the hashes say about a loaded state.
+pub enum Verdict {
+    Kept,
+    Lost(Loss),
+    /// No loss shows, but a hash that differs covers other fields in the two programs.
+    Unknown,
 }
 
 #[derive(Default)]
 struct Collector {
     fields: BTreeMap<u32, Field>,
     names: Vec<&'static str>,
-    /// Some fields are so deep that they share a path, whose hash a new field would change.
-    has_folded_path: bool,
 }
 
 impl Collector {
     fn is_usable(&self) -> bool {
-        self.fields.len() <= MAX_PATHS && !self.has_folded_path
+        self.fields.len() <= MAX_PATHS
+    }
+
+    fn field(&mut self, place: FieldPath) -> Option<&mut Field> {
+        if !self.is_usable() {
+            return None;
+        }
+        let new = || Field { name: self.names.join("."), is_default: true, ..Field::default() };
+        Some(self.fields.entry(place.path()).or_insert_with(new))
     }
 }
 
 impl Sink for Collector {
     fn add(&mut self, place: FieldPath, value: u64) {
-        self.has_folded_path |= place.is_folded();
-        if !self.is_usable() {
-            return;
-        }
-        let new = || Field { name: self.names.join("."), hash: 0, is_default: true };
-        let field = self.fields.entry(place.path()).or_insert_with(new);
+        let Some(field) = self.field(place) else { return };
+        field.count = field.count.wrapping_add(place.count());
         if value != 0 {
             (field.hash, field.is_default) = (field.hash.wrapping_add(place.hash(value)), false);
         }
+    }
+
+    fn add_order(&mut self, place: FieldPath, kind: Sequence, order: Order) {
+        let Some(field) = self.field(place) else { return };
+        let sum = match kind {
+            Sequence::List => &mut field.lists,
+            Sequence::Set => &mut field.sets,
+        };
+        sum.content = sum.content.wrapping_add(order.content);
+        sum.ordered = sum.ordered.wrapping_add(order.ordered);
     }
 
     fn enter(&mut self, name: &'static str) {
@@ -64,14 +99,10 @@ impl Sink for Collector {
 }
 
 impl StoredFields {
-    /// Returns the hashes of a state, unless it cannot be serialized, or is too wide or too deep.
+    /// Returns the hashes of a state, unless it cannot be serialized or is too wide.
     pub fn of(state: &impl Serialize) -> Option<StoredFields> {
-        StoredFields::with_order(state, Order::HeldLists)
-    }
-
-    fn with_order(state: &impl Serialize, order: Order) -> Option<StoredFields> {
         let mut collector = Collector::default();
-        catch(|| field_hashes::hash(state, FieldPath::ROOT, order, &mut collector)).ok()?.ok()?;
+        catch(|| field_hashes::hash(state, FieldPath::ROOT, &mut collector)).ok()?.ok()?;
         collector.is_usable().then_some(StoredFields(collector.fields))
     }
 
@@ -86,32 +117,30 @@ impl StoredFields {
         self.0.get(&path).is_some_and(|own| own.hash == field.hash)
     }
 
-    /// Returns what has become of these stored fields in the `loaded` state, whose hashes are
-    /// `own`. With `allows_more_fields`, whole fields may be missing.
-    pub fn find_loss(
-        &self,
-        loaded: &impl Serialize,
-        own: &StoredFields,
-        allows_more_fields: bool,
-    ) -> Option<Loss> {
-        let (mut changed, dropped): (Vec<_>, Vec<_>) = (self.0.iter())
-            .filter(|(path, field)| !own.has(**path, field))
-            .partition(|(path, _)| own.0.contains_key(*path));
-        // A set may become a list, and a list any sequence that keeps its order.
-        for order in [Order::Never, Order::Always] {
-            if !changed.is_empty()
-                && let Some(other) = StoredFields::with_order(loaded, order)
-            {
-                changed.retain(|(path, field)| !other.has(**path, field));
+    /// Returns what has become of these stored fields in the loaded state, whose hashes are `own`.
+    /// With `allows_more_fields`, whole fields may be missing.
+    pub fn check(&self, own: &StoredFields, allows_more_fields: bool) -> Verdict {
+        let (mut dropped, mut changed, mut reduced) = (Vec::new(), Vec::new(), Vec::new());
+        let mut verdict = Verdict::Kept;
+        for (path, field) in &self.0 {
+            match own.0.get(path) {
+                None => dropped.push(field),
+                Some(own) if field.is_reordered_in(own) => changed.push(field),
+                Some(own) if own.hash == field.hash => {}
+                Some(own) if own.count == field.count => changed.push(field),
+                Some(own) if own.count < field.count && !allows_more_fields => reduced.push(field),
+                Some(_) => verdict = Verdict::Unknown,
             }
         }
-        let dropped = || dropped.iter().map(|(_, field)| *field).filter(|_| !allows_more_fields);
+        let dropped = || dropped.iter().copied().filter(|_| !allows_more_fields);
         let added = || own.0.iter().filter(|(path, _)| !self.0.contains_key(*path));
         let (has_added, has_filled) = (added().next().is_some(), added().any(|it| it.1.hash != 0));
         let may_be_renamed = |field: &&Field| has_filled || (has_added && field.hash != 0);
         (outermost(dropped().filter(|field| !field.is_default)).map(Loss::Field))
-            .or_else(|| outermost(changed.iter().map(|(_, field)| *field)).map(Loss::Value))
+            .or_else(|| outermost(changed.into_iter()).map(Loss::Value))
+            .or_else(|| outermost(reduced.into_iter()).map(Loss::Field))
             .or_else(|| outermost(dropped().filter(may_be_renamed)).map(Loss::Replaced))
+            .map_or(verdict, Verdict::Lost)
     }
 }
 

@@ -3,6 +3,7 @@
 mod deploys;
 mod invariants;
 mod model;
+mod new_fields;
 mod snapshots;
 
 use std::collections::HashMap;

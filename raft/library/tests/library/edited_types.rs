@@ -192,7 +192,7 @@ async fn a_deep_state_may_gain_a_field_but_not_lose_one() {
     type Deep<T> = Four<Four<Four<Four<T>>>>;
     load::<_, Deep<Both<u32, Mode>>>(Deep::<Old<u32>>::default()).await.unwrap();
     let renamed = load::<_, Deep<New<u32>>>(Deep::<Old<Mode>>::default()).await;
-    assert_contains(renamed.unwrap_err(), "no place");
+    assert_contains(renamed.unwrap_err(), "lacks");
 }
 
 #[tokio::test]
@@ -234,4 +234,12 @@ async fn a_hash_map_that_is_serialized_as_a_list_is_equal_on_all_nodes() {
 #[tokio::test]
 async fn a_wide_state_may_gain_a_field_with_a_default() {
     assert!(!differs::<_, Both<Wide, Mode>>(Old::<Wide>::default()).await);
+}
+
+#[tokio::test]
+async fn a_new_field_may_share_its_hash_with_another_field() {
+    type Edited = (Both<u32, Mode>, New<Mode>);
+    let state = (Old { old: 1 }, New { new: Mode::Closed });
+    load::<_, Edited>(state.clone()).await.unwrap();
+    assert!(!differs::<_, Edited>(state).await);
 }

@@ -1,13 +1,13 @@
 //! What counts as a difference between two programs, and as a loss of stored data.
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
 use crate::application::losses::Loss;
-use crate::application::stored_fields::StoredFields;
+use crate::application::stored_fields::{StoredFields, Verdict};
 use crate::application::{codec, field_hashes};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -44,6 +44,8 @@ fn only_empty_fields_may_be_dropped() {
     assert_eq!(loss::<Row>(json!({"id": 1, "old": 2})), lost("old"));
     assert_eq!(loss::<Flattened>(json!({"id": 1, "old": 2})), lost("old"));
     assert_eq!(loss::<Vec<Row>>(json!([{"id": 1}, {"old": {"key": null}}])), lost("old"));
+    assert_eq!(loss::<(Row, Enabled)>(json!([{"id": 1}, {"enabled": true, "id": 0}])), None);
+    assert_eq!(loss::<(Row, Enabled)>(json!([{"id": 1}, {"enabled": true, "id": 1}])), lost("id"));
     assert_eq!(loss::<Enabled>(json!({"active": false})), Some(Loss::Replaced("active".into())));
 }
 
@@ -56,12 +58,15 @@ fn a_narrower_type_must_keep_each_value() {
 }
 
 #[test]
-fn hashes_ignore_types_and_the_order_of_sets_but_not_that_of_lists() {
+fn hashes_ignore_types_and_the_order_of_sequences_except_in_tuples_and_keys() {
     let row = || Row { id: 1, tags: ('a'..='z').map(String::from).collect() };
     assert_eq!(field_hashes::of_state(&row()), field_hashes::of_state(&Flattened { row: row() }));
     let list = field_hashes::of_state(&vec![1_u8, 2]);
     assert_eq!(list, field_hashes::of_state(&vec![1.0, 2.0]));
-    assert_ne!(list, field_hashes::of_state(&vec![2_u8, 1]));
+    assert_eq!(list, field_hashes::of_state(&vec![2_u8, 1]));
+    assert_ne!(field_hashes::of_state(&[1, 2]), field_hashes::of_state(&[2, 1]));
+    let map = |key: [u8; 2]| field_hashes::of_state(&BTreeMap::from([(key.to_vec(), 1)]));
+    assert_ne!(map([1, 2]), map([2, 1]));
 }
 
 #[test]
@@ -79,26 +84,6 @@ fn an_empty_value_must_stay_empty() {
     let changed = Some(Loss::Value("count".to_owned()));
     assert_eq!(loss::<BTreeMap<String, AtLeastOne>>(json!({"count": 0})), changed);
     assert_eq!(loss::<BTreeMap<String, Option<f64>>>(json!({"count": 0, "none": null})), None);
-}
-
-#[test]
-fn the_order_counts_in_each_list_that_a_state_holds() {
-    #[derive(Serialize)]
-    struct Holder<T> {
-        held: T,
-    }
-
-    fn check<T: Serialize>(hold: fn(Vec<u8>) -> T) {
-        let hashes = |list| field_hashes::of_state(&Holder { held: hold(list) });
-        assert_ne!(hashes(vec![1, 2]), hashes(vec![2, 1]), "{}", std::any::type_name::<T>());
-    }
-    check(|list| list);
-    check(VecDeque::from);
-    check(Vec::into_boxed_slice);
-    check(|list| Some(Box::new(Holder { held: list })));
-    check(|list| (0, Ok::<_, ()>(list)));
-    check(|list| HashMap::from([(0, vec![list])]));
-    check(|list| BTreeMap::from([(list, 1)]));
 }
 
 /// A set that is serialized through a list, in one of several ways.
@@ -127,14 +112,29 @@ impl<'de> Deserialize<'de> for Listed<4> {
 fn the_order_does_not_count_in_a_list_that_serialize_builds() {
     let state = || {
         let set = || HashSet::from_iter(0..50);
-        (Listed::<0>(set()), Listed::<1>(set()), Listed::<2>(set()), Listed::<3>(set()))
+        let direct = (Listed::<0>(set()), Listed::<1>(set()), Listed::<2>(set()));
+        (direct, Listed::<3>(set()), Listed::<4>(set()))
     };
     assert_eq!(field_hashes::of_state(&state()), field_hashes::of_state(&state()));
 }
 
 #[test]
-fn a_program_loads_its_own_state_even_if_its_hashes_vary() {
+fn a_program_loads_its_own_state_even_if_its_order_varies() {
     let state = Listed::<4>(HashSet::from_iter(0..50));
     let (bytes, stored) = (rmp_serde::to_vec(&state).unwrap(), StoredFields::of(&state).unwrap());
     assert_eq!(codec::read_and_check::<Listed<4>>(&bytes, &stored, false).unwrap().1, None);
+}
+
+#[test]
+fn a_list_beside_an_equal_set_has_not_become_one() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Items {
+        List { items: Vec<u8> },
+        Set { items: BTreeSet<u8> },
+    }
+
+    let state = vec![Items::List { items: vec![2, 1] }, Items::Set { items: [1, 2].into() }];
+    let [stored, own] = [(); 2].map(|()| StoredFields::of(&state).unwrap());
+    assert!(matches!(stored.check(&own, false), Verdict::Kept));
 }
