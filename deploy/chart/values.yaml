@@ -111,6 +111,7 @@ restore:
   until: ""  # for an archive: an index, or a time such as 2027-01-31T14:05:00Z
   # The ID of the cluster whose data is replaced. Nodes of any other cluster restore nothing.
   replaces: ""
+  withUsers: false  # restores the source's users even if they were changed or revoked since
 
 # Creates a PodMonitor and a PrometheusRule with these labels, for the Prometheus Operator.
 prometheus:

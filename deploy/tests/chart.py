@@ -121,6 +121,7 @@ class Values(Helm):
             f"fullnameOverride={'x' * 30}": "shorter fullnameOverride",
             "image.pullSecrets[0].secret=a": "pullSecrets",
             "restore.from=monday.raft": "from",
+            "restore.withUsers=true": "restore.withUsers=false",
             "restore.until=7": "also clear restore.until",
             "restore.from=s3:b,restore.until=1 hour ago": "another moment",
             "restore.from=s3:b,clusterId=0123456789abcdef": "restore.replaces=0123456789abcdef",

@@ -55,6 +55,6 @@ pub use message::{
     Message, PreVote, PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote,
     RequestVoteReply, SnapshotReply, TermStart, Trust, WrongClock,
 };
-pub use roles::{MemberRoles, WitnessDiskBudget};
+pub use roles::{MemberRoles, Supersession, WitnessDiskBudget};
 pub use sites::{Sites, site_votes, with_absent_hosts};
 pub use snapshot::{FenceRecord, SnapshotMeta, SnapshotPart, SnapshotPartReply};

@@ -27,6 +27,18 @@ pub struct MemberRoles {
     /// If the cluster began with a takeover or a restore, the hosts at [both sites](crate::sites),
     /// including those that are not members yet. A member's role overrules this.
     pub sites: Sites,
+    /// For each superseded cluster that a restore has only inherited, the clusters that took its
+    /// place. This cluster has itself taken the place of the other superseded ones.
+    pub inherited: BTreeSet<Supersession>,
+}
+
+/// Records that an operator has told one cluster to take the place of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Supersession {
+    /// The cluster that must stop.
+    pub old: ClusterId,
+    /// The cluster that took its place.
+    pub successor: ClusterId,
 }
 
 /// The disk usage and limit that a witness (a voter without a state machine) reports to the leader.
@@ -43,12 +55,29 @@ pub struct WitnessDiskBudget {
     pub abandon_after: u64,
 }
 
+impl Supersession {
+    /// Returns the `superseded` clusters whose place a cluster has taken itself.
+    pub fn not_inherited(
+        superseded: &BTreeSet<ClusterId>,
+        inherited: &BTreeSet<Supersession>,
+    ) -> BTreeSet<ClusterId> {
+        superseded - &inherited.iter().map(|it| it.old).collect()
+    }
+}
+
 impl MemberRoles {
     /// Returns the approximate encoded size in bytes.
     pub fn size(&self) -> usize {
         let nodes = self.witnesses.len() + self.abandoned.len() + self.standbys.len();
         let names: usize = self.sites.iter().flatten().map(|name| name.len() + 2).sum();
-        9 * (nodes + self.superseded.len()) + names
+        9 * (nodes + self.superseded.len()) + 19 * self.inherited.len() + names
+    }
+
+    /// Returns what a restore inherits from the state of `cluster`, which has these roles.
+    pub fn supersessions(&self, cluster: ClusterId) -> BTreeSet<Supersession> {
+        let own = Supersession::not_inherited(&self.superseded, &self.inherited);
+        let own = own.into_iter().map(|old| Supersession { old, successor: cluster });
+        own.chain(self.inherited.iter().copied()).collect()
     }
 
     /// Returns whether `node` is a witness, a standby or an ordinary data node in the membership

@@ -5,6 +5,7 @@
 {{- $command := list "raft" "restore" $restore.from "--once" }}
 {{- with $restore.until }}{{ $command = append $command (print "--until=" (include "raft.text" .)) }}{{ end }}
 {{- with $restore.replaces }}{{ $command = append $command (print "--replaces=" .) }}{{ end }}
+{{- if $restore.withUsers }}{{ $command = append $command "--with-users" }}{{ end }}
 {{- toJson $command }}
 {{- end }}
 {{- end }}
@@ -52,8 +53,8 @@ initContainers:
 {{- define "raft.checkRestore" -}}
 {{- $restore := default dict .Values.restore }}
 {{- $prefix := include "raft.prefix" . }}
-{{- if and (not $restore.from) (or $restore.until $restore.replaces) }}
-{{- fail (printf "%srestore.from is empty: also clear restore.until and restore.replaces, so that no later restore uses them" $prefix) }}
+{{- if and (not $restore.from) (or $restore.until $restore.replaces $restore.withUsers) }}
+{{- fail (printf "%srestore.from is empty: also clear restore.until and restore.replaces, and set restore.withUsers=false, so that no later restore uses them" $prefix) }}
 {{- else if toString $restore.until | lower | regexMatch `\b(ago|now)\b` }}
 {{- fail (printf "each pod would restore another moment: set %srestore.until to an index or a date, such as 2027-01-31T14:05:00Z" $prefix) }}
 {{- end }}

@@ -10,7 +10,7 @@ use crate::loading::Sources;
 use crate::resolution::Reading;
 use crate::tls::{Mode, Tls};
 use crate::{
-    Address, ConfigError, LogFormat, Member, Password, members, password, secret, unquoted,
+    Address, Config, ConfigError, LogFormat, Member, Password, members, password, secret, unquoted,
 };
 
 /// The variable that names the node's configuration file.
@@ -45,6 +45,10 @@ pub struct NodeDirectory {
     pub members: Vec<Member>,
     /// The value of `cluster.id`.
     pub pinned: Option<ClusterId>,
+    /// The value of `node.name`, which may be empty.
+    pub name: String,
+    /// The value of `node.memory`, or 0.
+    pub memory: u64,
 }
 
 /// Where the settings of a host say that its cluster is.
@@ -111,12 +115,19 @@ impl LocalNode {
         let flags = Vec::from_iter(data.map(|data| ("data", data.to_owned())));
         let environment = |name: &str| sources.variable(name);
         let mut reading = Reading::new(&sources.file, &sources.document);
-        let keys = ["node.data", "node.standalone", "node.witness", "cluster.id"];
+        let keys = [
+            "node.data",
+            "node.standalone",
+            "node.witness",
+            "node.name",
+            "node.memory",
+            "cluster.id",
+        ];
         reading.take_all(|name| keys.contains(&name), &sources.document, &environment, &flags)?;
         reading.take_members(&sources.document, &environment)?;
         let (kind, pinned) = (reading.config.kind(), reading.config.pinned());
-        let config = reading.config;
-        Ok(NodeDirectory { data: config.data, kind, members: config.members, pinned })
+        let Config { data, members, name, memory, .. } = reading.config;
+        Ok(NodeDirectory { data, kind, members, pinned, name, memory })
     }
 
     fn read(&self, wanted: impl Fn(&str) -> bool) -> Result<Reading, ConfigError> {

@@ -19,7 +19,7 @@ use admin::{Dialer, Reply, Unanswered};
 use config::Password;
 use console::exit::Failure;
 use console::text;
-use messages::{ClusterId, Level, NodeId, NodeKind};
+use messages::{ClusterId, Level, NodeId, NodeKind, Supersession};
 use serde::{Deserialize, Serialize};
 use servers::lifecycle::HostAnswer;
 use servers::lifecycle::bootstrap::Offer;
@@ -56,7 +56,7 @@ struct Written {
     #[serde(default)]
     standby: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    inherited: Vec<u64>,
+    inherited: Vec<[u64; 2]>,
 }
 
 /// Asks a host for its report or offer. Those of another application never reach the lifecycle.
@@ -113,7 +113,8 @@ fn offer_in(json: &[u8]) -> Option<Offer> {
         (false, true) => NodeKind::Standby,
         (false, false) => NodeKind::Data,
     };
-    let inherited = inherited.into_iter().map(ClusterId).collect();
+    let inherited = inherited.into_iter().map(|ids| ids.map(ClusterId));
+    let inherited = inherited.map(|[old, successor]| Supersession { old, successor }).collect();
     Some(Offer { name, members, level, ticket, seen, objection, restores, kind, inherited })
 }
 
@@ -139,7 +140,7 @@ impl Replies {
             application,
             witness: kind == NodeKind::Witness,
             standby: kind == NodeKind::Standby,
-            inherited: inherited.iter().map(|cluster| cluster.0).collect(),
+            inherited: inherited.iter().map(|it| [it.old.0, it.successor.0]).collect(),
         });
         let json = json.expect("strings and numbers only");
         Replies {

@@ -22,11 +22,16 @@ pub struct Allowance {
 impl Allowance {
     /// Returns what a configuration says.
     pub fn of(config: &Config) -> Allowance {
+        Allowance::new(config.memory, &config.name, &config.members)
+    }
+
+    /// Returns what the settings `node.memory`, `node.name` and `cluster.members` say.
+    pub fn new(memory: u64, name: &str, members: &[config::Member]) -> Allowance {
         let host = |member: &config::Member| Some(member.peer.rsplit_once(':')?.0.to_owned());
-        let own = config.me().and_then(host);
+        let own = members.iter().find(|member| member.name == name).and_then(host);
         Allowance {
-            configured: Some(config.memory).filter(|bytes| *bytes > 0),
-            nodes: config.members.iter().filter(|member| host(member) == own).count() as u64,
+            configured: Some(memory).filter(|bytes| *bytes > 0),
+            nodes: members.iter().filter(|member| host(member) == own).count() as u64,
         }
     }
 

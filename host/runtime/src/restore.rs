@@ -76,7 +76,6 @@ impl Source {
                 let (cluster, meta, restore) = read.map_err(refuse)?;
                 bootstrapper.restore(cluster, meta.position);
                 bootstrapper.adopt_role(&meta);
-                bootstrapper.inherit(&meta.roles.superseded);
                 return Ok(Some(restore));
             }
             Directory::Intact(found) if bootstrap::began_empty(&found.identity) => {
@@ -152,7 +151,7 @@ pub(crate) fn of_backup(
         let is_same = reader.cluster() == cluster && *reader.meta() == offered;
         let error = (!is_same).then(|| io::Error::other("it has changed since the node started"));
         let chunks = &mut Copying { reader, error };
-        creation::create_restored_application(disk, identity, &offered, chunks)
+        creation::create_restored_application(disk, identity, &offered, chunks, cluster)
             .inspect(|()| admin::server::audit::restored(offered.position.index))
     };
     Ok((cluster, meta, Box::new(restore)))
@@ -219,7 +218,7 @@ pub(crate) fn of_survivor(
         let (meta, chunks) = (&found.meta, &mut *chunks);
         match purpose {
             Purpose::Recovery => {
-                creation::create_restored_application(disk, identity, meta, chunks)
+                creation::create_restored_application(disk, identity, meta, chunks, cluster)
             }
             Purpose::Takeover(plan) => {
                 creation::create_successor(disk, identity, meta, chunks, (cluster, plan.as_deref()))

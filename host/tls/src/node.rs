@@ -1,7 +1,7 @@
 //! TLS at the ports of a node. Files are read, and handshakes accepted, on a thread of their own: a
 //! thousand clients that connect at once must not delay a heartbeat.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,18 +120,18 @@ impl NodeTls {
     }
 
     /// Endorses a keyring with the node's present credentials, and from now on proves with it to the
-    /// `superseded` clusters that `own` is their successor.
+    /// `superseded` clusters which successor each has.
     pub fn announce(
         &self,
         keyring: &mut Keyring,
         own: ClusterId,
-        superseded: &BTreeSet<ClusterId>,
+        superseded: &BTreeMap<ClusterId, ClusterId>,
     ) {
         let secrets = self.keys.iter().flatten().cloned().map(Credential::Secret);
         for credential in secrets.chain(self.certificate()) {
-            keyring.endorse(&credential, own, superseded);
+            keyring.endorse(&credential, own, &superseded.keys().copied().collect());
         }
-        self.peers.notices.iter().for_each(|notices| notices.set(keyring, own, superseded));
+        self.peers.notices.iter().for_each(|notices| notices.set(keyring, superseded));
     }
 
     /// Asks a member's port for peers which cluster has superseded `own`. Returns an answer only if

@@ -157,17 +157,16 @@ impl Keyring {
 }
 
 impl Notices {
-    /// Tells these clusters, and no others, that `own` has superseded them.
-    pub fn set(&self, keyring: &Keyring, own: ClusterId, superseded: &BTreeSet<ClusterId>) {
-        let (key, successor) = (keyring.key(), own.0.to_le_bytes());
-        let is_superseded = |subject: &Subject| {
-            superseded.iter().any(|cluster| subject.starts_with(&cluster.0.to_le_bytes()))
-        };
-        let endorsements = keyring.endorsements.iter().filter(|(it, _)| is_superseded(it));
-        let notices = endorsements.map(|(subject, endorsement)| {
+    /// Tells these clusters, and no others, which successor has superseded each.
+    pub fn set(&self, keyring: &Keyring, superseded: &BTreeMap<ClusterId, ClusterId>) {
+        let key = keyring.key();
+        let notices = keyring.endorsements.iter().filter_map(|(subject, endorsement)| {
+            let (_, successor) =
+                superseded.iter().find(|(old, _)| subject.starts_with(&old.0.to_le_bytes()))?;
+            let successor = successor.0.to_le_bytes();
             let signature = key.sign(&announced(subject, &successor));
             let own = [&successor[..], signature.as_ref(), key.public_key().as_ref()];
-            (*subject, [join(&own), join(endorsement)].concat())
+            Some((*subject, [join(&own), join(endorsement)].concat()))
         });
         *self.0.lock().expect("not poisoned") = notices.collect();
     }
@@ -226,12 +225,12 @@ mod tests {
         let [old, new, other] = [(); 3].map(|()| Credential::Secret(Key::of(&draw())));
         let (mut keyring, notices) = (Keyring::generate(), Notices::default());
         keyring.endorse(&old, OLD, &BTreeSet::new());
-        notices.set(&keyring, OLD, &BTreeSet::new());
+        notices.set(&keyring, &BTreeMap::new());
         assert!(notices.0.lock().unwrap().is_empty(), "a standby announces nothing");
 
         let mut keyring = Keyring::read(&keyring.bytes()).unwrap();
         keyring.endorse(&new, NEW, &[OLD].into());
-        notices.set(&keyring, NEW, &[OLD].into());
+        notices.set(&keyring, &[(OLD, NEW)].into());
         let notice = notices.0.lock().unwrap()[&old.subject(OLD)].clone();
         assert_eq!(old.check(&notice, "d", OLD), Some(NEW));
         assert_eq!(old.check(&notice, "d", ClusterId(9)), None);

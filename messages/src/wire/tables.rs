@@ -23,7 +23,7 @@ use crate::{
     ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId, HandshakeReply,
     HandshakeRequest, Item, Learner, Level, LogIndex, LogPosition, LogTime, MemberRoles,
     Membership, NodeId, NotAppended, Operation, Payload, Round, SessionId, SnapshotMeta,
-    SnapshotPart, SnapshotPartReply, Term, WitnessDiskBudget,
+    SnapshotPart, SnapshotPartReply, Supersession, Term, WitnessDiskBudget,
 };
 
 numbers! { Boot ClusterId CommandNumber GroupId Level LogIndex LogTime NodeId PasswordFingerprint Round SessionId Term }
@@ -60,7 +60,8 @@ record! { Contact [node, name, peer, client] }
 
 record! { SnapshotMeta [position, time, membership, level = Level::FIRST, wall = 0; fences; roles] }
 
-record! { MemberRoles [witnesses, abandoned; standbys, superseded; sites] }
+record! { MemberRoles [witnesses, abandoned; standbys, superseded; sites; inherited] }
+record! { Supersession [old, successor] }
 record! { WitnessDiskBudget [used, limit, abandon_after] }
 record! { FenceRecord [node, index, emptied_at] }
 

@@ -258,6 +258,7 @@ impl World {
             standbys: BTreeSet::new(),
             heirs: BTreeSet::new(),
             superseded: BTreeSet::new(),
+            inherited: BTreeSet::new(),
             takeover: Default::default(),
             members_version: 0,
             is_changing: false,

@@ -1,7 +1,7 @@
 //! The lifecycle's interface: its settings, the facts that a driver passes in, and the actions that
 //! the driver must perform.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind};
 use states::{Micros, Time};
@@ -172,7 +172,7 @@ pub struct InspectedNode {
     /// membership change. Also set if the node is configured as standalone, but its cluster has
     /// other voters.
     pub contradicts_list: bool,
-    /// The [clusters that the node's own has superseded](super::directory::superseded).
+    /// The [clusters that the node's own has superseded](super::directory::supersessions).
     pub superseded: BTreeSet<ClusterId>,
 }
 
@@ -321,8 +321,8 @@ pub struct LifecycleStatus {
 pub struct Lineage {
     /// The node's cluster.
     pub cluster: ClusterId,
-    /// The clusters that this cluster has superseded, and that must therefore stop.
-    pub superseded: BTreeSet<ClusterId>,
+    /// The clusters that must stop, each with the successor that it is told.
+    pub superseded: BTreeMap<ClusterId, ClusterId>,
 }
 
 impl LifecycleStatus {

@@ -23,7 +23,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Level, LogPosition, NodeId, NodeKind, SnapshotMeta};
+use messages::{ClusterId, Level, LogPosition, NodeId, NodeKind, SnapshotMeta, Supersession};
 use states::quorum;
 
 use crate::lifecycle::{creation, restored_roles};
@@ -54,7 +54,7 @@ pub struct Offer {
     pub kind: NodeKind,
     /// The superseded clusters that the restored cluster would inherit. Each member passes on what
     /// the others offer, so all have the same set once all have seen the cluster.
-    pub inherited: BTreeSet<ClusterId>,
+    pub inherited: BTreeSet<Supersession>,
 }
 
 impl Offer {
@@ -227,8 +227,8 @@ impl Bootstrapper {
     }
 
     /// Adds superseded clusters that the restored cluster inherits.
-    pub fn inherit(&mut self, superseded: &BTreeSet<ClusterId>) {
-        self.offer.inherited.extend(superseded);
+    pub fn inherit(&mut self, inherited: &BTreeSet<Supersession>) {
+        self.offer.inherited.extend(inherited);
     }
 
     /// Returns whether the node [only restores](Bootstrapper::restore_only).

@@ -8,7 +8,7 @@ use std::{io, slice};
 
 use messages::{
     Boot, ClusterId, Level, LogIndex, LogPosition, MemberRoles, Membership, NodeId, SnapshotMeta,
-    Term,
+    Supersession, Term,
 };
 use rand::Rng;
 
@@ -49,6 +49,7 @@ fn meta_with_members(
     mut roles: MemberRoles,
 ) -> SnapshotMeta {
     roles.superseded.extend(&meta.roles.superseded);
+    roles.superseded.extend(roles.inherited.iter().map(|it| it.old));
     let (fences, roles) = (Default::default(), Arc::new(roles));
     SnapshotMeta { membership: members.into(), fences, roles, ..*meta }
 }
@@ -104,39 +105,43 @@ pub fn create_cluster_from(
         identities.push(identity);
     }
     if let (Some(Origin { meta, chunks }), Some(first)) = (origin, identities.first()) {
-        let meta = meta_with_members(&meta, first.membership(), MemberRoles::default());
+        let roles =
+            MemberRoles { inherited: meta.roles.inherited.clone(), ..MemberRoles::default() };
+        let meta = meta_with_members(&meta, first.membership(), roles);
         write_initial_state(&mut disks, &identities, &meta, &mut *chunks(), options)?;
     }
     Ok(identities)
 }
 
 /// Initializes an empty directory for an initial member of a cluster that begins with another
-/// cluster's state, and also replaces the `superseded` clusters. All initial members compute the
-/// same starting position.
+/// cluster's state. It takes the place of those superseded clusters in `meta` that are not
+/// `inherited`. All initial members compute the same starting position.
 pub fn create_restored(
     disk: &mut impl Disk,
     identity: &Identity,
     meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
-    superseded: BTreeSet<ClusterId>,
+    inherited: BTreeSet<Supersession>,
 ) -> Result<(), OpenError> {
-    let roles = MemberRoles { superseded, ..restored_roles(meta, identity) };
+    let roles = MemberRoles { inherited, ..restored_roles(meta, identity) };
     create_with_state(disk, identity, (identity.membership(), roles), meta, chunks)
 }
 
 /// Like [`create_restored`], but for an application, whose fencing tokens must also exceed those of
 /// earlier restores. If the clocks are behind the restored state, the tokens only exceed those of
-/// the cluster that the state came from.
+/// the `source` cluster.
 pub fn create_restored_application(
     disk: &mut impl Disk,
     identity: &Identity,
     meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
+    source: ClusterId,
 ) -> Result<(), OpenError> {
+    let inherited = meta.roles.supersessions(source);
     let Some(position) = restore_time::position(meta.position, identity) else {
-        return create_restored(disk, identity, meta, chunks, BTreeSet::new());
+        return create_restored(disk, identity, meta, chunks, inherited);
     };
-    let roles = restored_roles(meta, identity);
+    let roles = MemberRoles { inherited, ..restored_roles(meta, identity) };
     let meta = SnapshotMeta { position, ..meta_with_members(meta, identity.membership(), roles) };
     write_initial_state(
         slice::from_mut(disk),

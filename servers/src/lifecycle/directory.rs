@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use messages::{Boot, ClusterId, LogIndex, NodeKind};
+use messages::{Boot, LogIndex, NodeKind, Supersession};
 use states::Config;
 
 use super::{
@@ -94,21 +94,23 @@ pub fn inspect(
         is_newly_restored,
         is_suspect,
         contradicts_list,
-        superseded: superseded(disk, &settings.takeover_state),
+        superseded: supersessions(disk, &settings.takeover_state).iter().map(|it| it.old).collect(),
     }))
 }
 
-/// Returns the clusters that a directory's own has superseded, as far as its files can be read. A
-/// cluster gets this set with its first snapshot, and never changes it.
-pub fn superseded(disk: &impl Disk, takeover_state: &TakeoverState) -> BTreeSet<ClusterId> {
-    let Some(cluster) = storage::cluster_of(disk) else { return takeover_state.inherited.clone() };
-    let mut superseded = takeover_state.superseded_by(cluster);
+/// Returns the clusters that a directory's own has superseded, with their successors, as far as its
+/// files can be read. A cluster gets this set with its first snapshot, and never changes it.
+pub fn supersessions(disk: &impl Disk, takeover_state: &TakeoverState) -> BTreeSet<Supersession> {
+    let mut all = takeover_state.inherited.clone();
+    let Some(cluster) = storage::cluster_of(disk) else { return all };
     for position in snapshot::all(disk).unwrap_or_default() {
         if let Ok(reader) = snapshot::Reader::open(disk, &snapshot::name(position), cluster) {
-            superseded.extend(&reader.meta().roles.superseded);
+            all.extend(reader.meta().roles.supersessions(cluster));
         }
     }
-    superseded
+    let own = Supersession::not_inherited(&takeover_state.superseded_by(cluster), &all);
+    all.extend(own.into_iter().map(|old| Supersession { old, successor: cluster }));
+    all
 }
 
 /// Returns the index of the last log entry, or the maximum index if the log cannot be read, since

@@ -67,13 +67,13 @@ pub(super) fn decide(
         Verdict::Create(creation, log) => {
             context.actions.push(log);
             context.record_admission(false);
-            let is_initial_member = creation.is_initial_member();
-            let phase = context.request_directory_change_and_reinspect(Action::Create(creation));
-            // Any earlier, the file would keep an application from bootstrapping after a crash.
-            if let Some(bootstrapper) = bootstrapper.filter(|_| is_initial_member) {
-                context.inherit(&bootstrapper.offer().inherited);
+            // A restore that was cancelled has left what it would have inherited.
+            if !bootstrapper.is_some_and(|it| it.is_restore_only()) {
+                let mut takeover_state = context.settings.takeover_state.clone();
+                takeover_state.inherited.clear();
+                context.set_takeover_state(takeover_state);
             }
-            Some(phase)
+            Some(context.request_directory_change_and_reinspect(Action::Create(creation)))
         }
         Verdict::Refuse(why) => Some(context.exit(ExitReason::Refused(why))),
         Verdict::Wait(why) => {

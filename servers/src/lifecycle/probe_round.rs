@@ -7,6 +7,7 @@ use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
 use super::host_reachability::HostResponseTimes;
+use super::takeover::supersedes;
 use super::{Action, Context, ExitReason, HostAnswer, Phase, Report};
 use crate::os::log::Level::Warn;
 
@@ -74,8 +75,13 @@ impl ProbeRound {
 
     /// Returns whether any host reports that its cluster has superseded `cluster`.
     pub fn is_superseded(&self, cluster: ClusterId) -> bool {
-        self.answers()
-            .any(|it| matches!(it, HostAnswer::Report(its) if its.superseded.contains(&cluster)))
+        let reports = Vec::from_iter(self.answers().filter_map(|answer| match answer {
+            HostAnswer::Report(its) => Some(its),
+            _ => None,
+        }));
+        let own = reports.iter().filter(|its| its.cluster == cluster);
+        let abandoned = own.flat_map(|its| &its.takeover.abandoned).copied().collect();
+        reports.iter().any(|its| supersedes(&its.superseded, &its.inherited, cluster, &abandoned))
     }
 
     fn is_ours(&self, report: &Report) -> bool {

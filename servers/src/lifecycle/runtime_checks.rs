@@ -495,6 +495,6 @@ fn has_precedence(context: &Context, own: &Report) -> bool {
     let listed = settings.others.iter().filter_map(|host| host.member_in(own)).chain([own.node]);
     let among = |nodes: &BTreeSet<NodeId>| listed.clone().filter(|it| nodes.contains(it)).count();
     settings.origin.pinned_cluster().is_some()
-        || context.is_successor(own)
+        || Context::is_successor(own)
         || 2 * among(&own.voters) > settings.others.len() + 1 - among(&own.standbys)
 }

@@ -77,7 +77,7 @@ impl StrayCalls {
     /// Returns the `given` assessment, restricted if stray calls show that the node must not serve.
     pub fn restrict(&mut self, context: &Context, own: &Report, given: Assessment) -> Assessment {
         let calls = std::mem::take(&mut self.unchecked);
-        if !self.may_yield || context.is_successor(own) {
+        if !self.may_yield || Context::is_successor(own) {
             return given;
         }
         // Within one cluster, a stray call only shows that an address has changed.

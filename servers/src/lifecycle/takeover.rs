@@ -19,10 +19,11 @@ mod takeover_state;
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, Contact, Level, LogIndex, LogPosition, NodeId, NodeKind};
+use messages::{ClusterId, Contact, Level, LogIndex, LogPosition, NodeId, NodeKind, Supersession};
 use states::Micros;
 
 pub use self::peer_reports::RunningNodeFacts;
+pub(super) use self::peer_reports::supersedes;
 pub use self::plan::{Plan, Upload};
 pub use self::takeover_state::{Move, Receiver, Request, Stage, Stop, Succession, TakeoverState};
 use super::probe_round::ProbeRound;
@@ -93,8 +94,15 @@ fn addresses(report: &Report) -> Vec<String> {
 }
 
 fn neighbour(report: &Report, has_leader: bool) -> RunningNodeFacts<'_> {
-    let Report { cluster, superseded, voters, takeover: summary, .. } = report;
-    RunningNodeFacts { cluster: *cluster, superseded, voters: voters.len(), has_leader, summary }
+    let Report { cluster, superseded, inherited, voters, takeover: summary, .. } = report;
+    RunningNodeFacts {
+        cluster: *cluster,
+        superseded,
+        inherited,
+        voters: voters.len(),
+        has_leader,
+        summary,
+    }
 }
 
 impl Context {
@@ -177,14 +185,14 @@ impl Context {
     }
 
     /// Returns whether an operator has made this node's cluster take the place of another.
-    pub(super) fn is_successor(&self, own: &Report) -> bool {
-        !own.superseded.is_subset(&self.settings.takeover_state.inherited)
+    pub(super) fn is_successor(own: &Report) -> bool {
+        !Supersession::not_inherited(&own.superseded, &own.inherited).is_empty()
     }
 
     /// Records superseded clusters that the cluster which is being restored inherits.
-    pub(super) fn inherit(&mut self, superseded: &BTreeSet<ClusterId>) {
+    pub(super) fn inherit(&mut self, inherited: &BTreeSet<Supersession>) {
         let mut takeover_state = self.settings.takeover_state.clone();
-        takeover_state.inherited.extend(superseded);
+        takeover_state.inherited.extend(inherited);
         self.set_takeover_state(takeover_state);
     }
 
@@ -197,10 +205,11 @@ impl Context {
     /// Returns whether a round before the start has found a cluster that may stop this one.
     pub(super) fn may_be_replaced(&self, cluster: ClusterId, round: &ProbeRound) -> bool {
         let left = self.settings.takeover_state.succession.as_ref().map(|it| it.from);
+        let abandoned = self.settings.takeover_state.abandoned_for(cluster).collect();
         round.answers().any(|answer| {
             let HostAnswer::Report(its) = answer else { return false };
             let may_be_rival = left.is_some_and(|left| its.superseded.contains(&left));
-            its.superseded.contains(&cluster)
+            supersedes(&its.superseded, &its.inherited, cluster, &abandoned)
                 || (its.cluster != cluster
                     && (may_be_rival || its.takeover.abandoned.contains(&cluster)))
         })
@@ -267,8 +276,16 @@ impl Context {
     /// would stop the superseded ones, too.
     pub(super) fn lineage(&self, own: &Report) -> Option<Lineage> {
         let summary = self.settings.takeover_state.summary(own.cluster, own.last);
-        let mut superseded = own.superseded.clone();
-        superseded.retain(|_| !summary.is_tentative && !summary.is_superseded);
+        // An old node can recognize an undone takeover only by its successor. A notice has room for
+        // one, so if there were several, this cluster stands for them.
+        let successor =
+            |old| match Vec::from_iter(own.inherited.iter().filter(|it| it.old == old))[..] {
+                [only] => only.successor,
+                _ => own.cluster,
+            };
+        let announced =
+            own.superseded.iter().filter(|_| !summary.is_tentative && !summary.is_superseded);
+        let superseded = announced.map(|old| (*old, successor(*old))).collect();
         (self.expects_successor(own) || !own.superseded.is_empty())
             .then_some(Lineage { cluster: own.cluster, superseded })
     }

@@ -156,12 +156,16 @@ fn nodes<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Tree {
 fn roles(roles: &MemberRoles) -> Tree {
     let short = Fields(vec![nodes(&roles.witnesses), nodes(&roles.abandoned)]);
     let superseded = List(roles.superseded.iter().map(|cluster| Number(cluster.0)).collect());
-    let has_sites = roles.sites.iter().any(|site| !site.is_empty());
+    let has_inherited = !roles.inherited.is_empty();
+    let has_sites = has_inherited || roles.sites.iter().any(|site| !site.is_empty());
     let is_long = has_sites || !roles.standbys.is_empty() || !roles.superseded.is_empty();
     let names =
         |site: &BTreeSet<String>| List(site.iter().map(|it| bytes(it.as_bytes())).collect());
     let long = extended(short, is_long, [nodes(&roles.standbys), superseded]);
-    extended(long, has_sites, [List(roles.sites.iter().map(names).collect())])
+    let long = extended(long, has_sites, [List(roles.sites.iter().map(names).collect())]);
+    let inherited =
+        roles.inherited.iter().map(|it| Fields(vec![Number(it.old.0), Number(it.successor.0)]));
+    extended(long, has_inherited, [List(inherited.collect())])
 }
 
 fn membership(members: &Membership) -> Tree {

@@ -59,6 +59,7 @@ fn report(node: NodeId) -> Report {
         heirs: Default::default(),
         sites: Default::default(),
         superseded: Default::default(),
+        inherited: Default::default(),
         takeover: Default::default(),
     }
 }

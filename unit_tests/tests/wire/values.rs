@@ -485,6 +485,16 @@ fn fencing_cases() -> Vec<Case> {
             let sites = [["d".to_owned()].into(), ["a".to_owned(), "b".to_owned()].into()];
             Payload::Roles(Arc::new(MemberRoles { sites, ..MemberRoles::default() }))
         }),
+        case("payload/roles/inherited", {
+            let (old, successor) = (ClusterId(7), ClusterId(8));
+            let (superseded, inherited) =
+                ([old].into(), [messages::Supersession { old, successor }].into());
+            Payload::Roles(Arc::new(MemberRoles {
+                superseded,
+                inherited,
+                ..MemberRoles::default()
+            }))
+        }),
         case("snapshot_meta/roles", SnapshotMeta { roles, ..snapshot_meta(Level::TWELFTH, 0) }),
         case("message/heartbeat/released", {
             let (released, awaited) = (index, vec![NodeId(2)]);

@@ -5,6 +5,7 @@ use std::mem;
 
 use messages::{
     ClusterId, Contact, Learner, LogPosition, MemberRoles, Membership, NodeId, NodeKind, Sites,
+    Supersession,
 };
 use servers::lifecycle::takeover::command::{Host, Role, Source};
 use servers::lifecycle::takeover::{Move, Plan, Receiver, TakeoverState};
@@ -37,6 +38,7 @@ pub(super) struct Files {
     pub writes: Bits,
     pub members: [Option<Role>; 4],
     pub superseded: BTreeSet<ClusterId>,
+    pub inherited: BTreeSet<Supersession>,
     pub sites: Sites,
 }
 
@@ -65,8 +67,8 @@ impl Files {
             ..Membership::of(nodes(Role::Voter))
         };
         let (standbys, superseded) = (nodes(Role::Standby).collect(), self.superseded.clone());
-        let sites = self.sites.clone();
-        (members, MemberRoles { standbys, superseded, sites, ..MemberRoles::default() })
+        let (sites, inherited) = (self.sites.clone(), self.inherited.clone());
+        (members, MemberRoles { standbys, superseded, sites, inherited, ..MemberRoles::default() })
     }
 
     /// Returns these files as the state that a command sends. Its hash ends with the writes.
@@ -78,6 +80,7 @@ impl Files {
             cluster: self.cluster,
             last: self.last,
             sites: roles.hosts_by_site(&members),
+            inherited: roles.supersessions(self.cluster),
             supersedes: roles.superseded,
             ..Source::default()
         }
@@ -220,6 +223,7 @@ impl Node {
         let standbys = BTreeSet::from_iter(standbys.map(|(name, _)| name));
         Some(Host {
             superseded: files.superseded.clone(),
+            inherited: files.inherited.clone(),
             sites: files.sites.clone(),
             last: files.last,
             members: members.collect(),
@@ -251,6 +255,7 @@ fn inherit(old: &Files, plan: &Plan) -> Files {
         writes: old.writes,
         members: NAMES.map(role),
         superseded: roles.superseded,
+        inherited: roles.inherited,
         sites: roles.sites,
     }
 }

@@ -268,6 +268,7 @@ impl World {
             Some(RunningNodeFacts {
                 cluster: files.cluster,
                 superseded: &files.superseded,
+                inherited: &files.inherited,
                 voters: files.with_role(Role::Voter).count_ones() as usize,
                 has_leader: self.leader_of(other).is_some()
                     && (other != host || self.nodes[host].has_asked),

@@ -231,5 +231,6 @@ fn a_partial_copy_has_no_users_and_replaces_data_only_if_confirmed() {
     failed(&restore(&cluster.data_directory(1), ""), 2, "discards all other keys, and all users");
     assert!(!cluster.data_directory(1).join("restore-pending").exists());
     done(&restore(&directory.path().join("empty"), ""));
-    done(&restore(&cluster.data_directory(1), "|--yes"));
+    failed(&restore(&cluster.data_directory(1), "|--yes"), 1, "has changes to the users");
+    done(&restore(&cluster.data_directory(1), "|--yes|--with-users"));
 }

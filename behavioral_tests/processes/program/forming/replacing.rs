@@ -25,7 +25,7 @@ impl Site {
     }
 
     /// Waits until a node accepts exactly these of the logins that the tests use.
-    fn await_logins(&self, node: usize, expected: &[&str]) {
+    pub(super) fn await_logins(&self, node: usize, expected: &[&str]) {
         let works = |login: &&str| {
             let words = Vec::from_iter(["AUTH"].into_iter().chain(login.split(' ')));
             let reply = Client::connect(&self.address(node), TIMEOUT).map(|mut it| it.call(&words));
@@ -174,6 +174,19 @@ fn a_restore_refuses_nodes_that_are_too_small_for_the_data() {
     let large = start("1GiB");
     fill("large.raft");
     drop(large);
+    site.empty(0);
+
+    let mut staging = site.raft(0, &["restore", "large.raft"]);
+    let output = staging.env("RAFT_MEMORY", "160MiB").output().expect("it runs");
+    failed(&output, 1, "the memory of this node allows only 24 MiB of data");
+    // Only the node may know its limit.
+    site.ok(0, "restore large.raft");
+    let output = site
+        .raft(0, &["serve"])
+        .envs([("RAFT_MEMORY", "160MiB"), ("RAFT_LOG_LEVEL", "error")])
+        .output()
+        .expect("it runs");
+    failed(&output, 64, "restore-pending to cancel the restore");
     site.empty(0);
 
     let _small = start("160MiB");

@@ -129,6 +129,35 @@ fn hosts_serve_only_when_all_have_restored_the_same() {
 }
 
 #[test]
+fn a_restore_host_by_host_undoes_no_change_to_the_users_that_it_can_know_of() {
+    let (site, node) = Site::after_a_mistake();
+    site.ok(0, "cli acl setuser fired on >pw ~* +@all");
+    site.ok(0, "backup monday");
+    site.ok(0, "cli acl deluser fired");
+    site.ok(0, "backup tuesday");
+    let refuses = |line: &str, holder: &str| {
+        let output = site.run(0, &Vec::from_iter(line.split(' ')));
+        failed(&output, 1, &format!("{holder} has changes to the users"));
+        failed(&output, 1, "--cluster. To go back to the source's, add --with-users");
+    };
+    refuses("restore monday --data spare", "node a");
+    drop(node);
+    refuses("restore monday", "a");
+    assert!(!site.files(0).contains("restore-pending"));
+    site.ok(0, "restore monday --data spare");
+
+    // After this restore, the users are in a snapshot instead of the log.
+    site.ok(0, "restore tuesday");
+    let node = site.start(0, &[]);
+    site.await_logins(0, &["hush"]);
+    drop(node);
+    refuses("restore monday", "a");
+    site.ok(0, "restore monday --with-users");
+    let _node = site.start(0, &[]);
+    site.await_logins(0, &["hush", "fired pw"]);
+}
+
+#[test]
 #[ignore = "slow"]
 fn the_nodes_of_raft_init_keep_their_files() {
     let (site, _) = Site::after_a_mistake();

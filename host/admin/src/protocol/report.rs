@@ -13,7 +13,7 @@ use states::Micros;
 
 use crate::protocol::standby;
 use crate::protocol::status::{ClusterStatus, MemberStatus, Name, Names};
-use crate::protocol::takeover::recorded::{Id, ids};
+use crate::protocol::takeover::recorded::{Id, IdPair, ids};
 
 /// The kinds of the members, by name.
 pub type Kinds = BTreeMap<String, NodeKind>;
@@ -52,7 +52,7 @@ struct Takeover {
     configured_standby: bool,
     abandoned: BTreeSet<Id>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    inherited: BTreeSet<Id>,
+    inherited: BTreeSet<IdPair>,
     sites: Sites,
 }
 
@@ -112,7 +112,7 @@ pub fn write(
             closed: summary.is_closed,
             configured_standby: summary.is_configured_standby,
             abandoned: ids(&summary.abandoned),
-            inherited: ids(&summary.inherited),
+            inherited: ids(&check.roles.inherited),
             sites,
         },
     };
@@ -165,6 +165,7 @@ pub fn of(status: &ClusterStatus) -> Option<Report> {
         standbys: nodes(&|row| status.standby_lag_ms.contains_key(&row.name)),
         heirs: BTreeSet::new(),
         superseded: ids(&lifecycle.superseded),
+        inherited: ids(&lifecycle.takeover.inherited),
         takeover: Summary {
             is_tentative: lifecycle.takeover.tentative,
             is_superseded: lifecycle.takeover.stopped,
@@ -172,7 +173,6 @@ pub fn of(status: &ClusterStatus) -> Option<Report> {
             is_closed: lifecycle.takeover.closed,
             is_configured_standby: lifecycle.takeover.configured_standby,
             abandoned: ids(&lifecycle.takeover.abandoned),
-            inherited: ids(&lifecycle.takeover.inherited),
         },
         sites: lifecycle.takeover.sites.clone(),
         members_version: status.members_version.unwrap_or(0),

@@ -16,7 +16,7 @@ use states::WallTime;
 
 pub use self::empty::EmptyState;
 pub use self::recorded::Recorded;
-use self::recorded::{Id, ids, position};
+use self::recorded::{Id, IdPair, ids, position};
 use self::transfer::Uploads;
 use crate::protocol::report;
 use crate::protocol::status::{ClusterStatus, MemberStatus};
@@ -34,6 +34,9 @@ pub struct State {
     pub(crate) heirs: BTreeSet<String>,
     /// The clusters that its own has replaced.
     pub(crate) superseded: BTreeSet<Id>,
+    /// Those of them that it has only inherited, with their successors.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) inherited: BTreeSet<IdPair>,
     /// The term and the index of its last entry.
     pub(crate) last: (u64, u64),
     /// The time of that entry, in microseconds since 1970.
@@ -133,6 +136,7 @@ impl State {
             sites: takeover_state.sites(cluster, &details.sites).clone(),
             uploads: details.uploads.as_ref().map(|uploads| uploads.states.clone()),
             superseded: ids(&self.superseded),
+            inherited: ids(&self.inherited),
             last: position(self.last),
             takeover_state,
             members: members.iter().map(|row| (row.name.clone(), role(row))).collect(),

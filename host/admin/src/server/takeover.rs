@@ -137,6 +137,7 @@ impl Admin {
         State {
             heirs: heirs(status.id),
             superseded: ids(&check.roles.superseded),
+            inherited: ids(&check.roles.inherited),
             last: pair(status.last),
             written_us: check.last_written.0,
             intact: matches!(check.integrity, Integrity::Intact),

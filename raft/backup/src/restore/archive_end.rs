@@ -4,6 +4,9 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
 use admin::protocol::archives::ArchiveStatus;
 use console::exit::{self, Failure};
@@ -15,6 +18,9 @@ use super::recovery::{ReportFn, SurvivingNode};
 use crate::output::{with_unchanged_note, without_unchanged_note};
 use crate::selection::until::Until;
 use crate::storage::place::Place;
+
+/// Maximum time to find the end of an archive. The cluster is down meanwhile.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fails if a reported archive has entries that a recovery from `chosen` would lose, unless `until`
 /// discards them deliberately. Returns a description of each archive that cannot be read.
@@ -32,9 +38,9 @@ pub fn compare<'a>(
     let own = reports.into_iter().filter(|report| report.cluster == cluster);
     let mut unread = Vec::new();
     for name in BTreeSet::from_iter(own.map(|report| &report.place)) {
-        // A store that accepts connections without answering blocks the read for minutes.
         say(text::plain(&format!("reading the archive {name}; to skip it, add --until {last}")))?;
-        match last_entry(name) {
+        let place = name.clone();
+        match within(TIMEOUT, move || last_entry(&place)) {
             Ok(end) if end > last => {
                 let text = text::plain(&format!(
                     "the archive {name} has acknowledged writes up to entry {end}, but the nodes \
@@ -51,6 +57,19 @@ pub fn compare<'a>(
         }
     }
     Ok(unread)
+}
+
+/// Gives up on a read that takes too long, as from a store that accepts connections without
+/// answering.
+fn within(
+    timeout: Duration,
+    read: impl FnOnce() -> Result<LogPosition, Failure> + Send + 'static,
+) -> Result<LogPosition, Failure> {
+    let (sender, result) = mpsc::channel();
+    thread::spawn(move || drop(sender.send(read())));
+    result.recv_timeout(timeout).unwrap_or_else(|_| {
+        Err(Failure::new(exit::UNAVAILABLE, format!("no answer within {} s", timeout.as_secs())))
+    })
 }
 
 fn last_entry(name: &str) -> Result<LogPosition, Failure> {
@@ -75,6 +94,17 @@ fn path_in(name: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_archive_that_does_not_answer_counts_as_unreadable() {
+        let (_open, silence) = mpsc::channel::<()>();
+        let hangs = move || {
+            let _ = silence.recv();
+            Ok(LogPosition::ZERO)
+        };
+        assert!(within(Duration::from_millis(1), hangs).is_err());
+        assert!(within(TIMEOUT, || Ok(LogPosition::ZERO)).is_ok());
+    }
 
     #[test]
     fn only_directories_and_configured_remotes_are_read() {

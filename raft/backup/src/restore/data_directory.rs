@@ -2,12 +2,42 @@
 
 use std::path::Path;
 
-use servers::storage::{self, Inspection};
+use messages::{ClusterId, Item, Payload};
+use servers::group::apply::sessions::Sessions;
+use servers::group::snapshots::restore_with;
+use servers::machine::StateMachine;
+use servers::storage::{self, DirectoryDisk, Inspection, OpenError};
+use store::Store;
+use store::snapshot_scan::SnapshotScan;
+use store::users::Users;
+use store::users::mirror::UserMirror;
 
 /// Returns whether a directory contains any of a node's files.
 pub fn is_data_directory(path: &Path) -> bool {
     let files = path.read_dir().into_iter().flatten().flatten();
     files.filter_map(|file| file.file_name().into_string().ok()).any(|name| storage::is_ours(&name))
+}
+
+/// Returns the cluster of a stopped data node, and the users that the node would presume at its
+/// start. It applies no entry and keeps no key, since either may be what ends that node.
+pub fn users(path: &Path) -> Option<(ClusterId, Users)> {
+    let disk = DirectoryDisk::open_read_only(path).ok()?;
+    let (cluster, found) = (storage::cluster_of(&disk)?, storage::inspect(&disk).ok()?);
+    let (mirror, mut scan) = (UserMirror::default(), SnapshotScan::default());
+    let mut state = (Store::with_user_mirror(mirror.clone()), Sessions::default());
+    // Damage must not prevent a restore, so whatever is readable counts.
+    if let Some(meta) = &found.snapshot
+        && let Ok(mut reader) = storage::snapshot(&disk, cluster, meta.position)
+    {
+        drop(restore_with(&mut reader, &mut state, |store, chunk| scan.restore(store, chunk)));
+    }
+    drop(found.visit::<OpenError>(&disk, |entry, _| {
+        if let Payload::Batch(items) = &entry.payload {
+            items.iter().filter_map(Item::command).for_each(|it| state.0.on_recovered(it));
+        }
+        Ok(())
+    }));
+    Some((cluster, Users::clone(&mirror.users())))
 }
 
 /// Returns the reason not to trust the data in a directory, if there is one.

@@ -20,6 +20,7 @@ use messages::{ClusterId, Level, NodeKind};
 use runtime::{Restore, takeover};
 use servers::group::api::Trouble;
 use servers::lifecycle::bootstrap::{self, Bootstrapper};
+use servers::lifecycle::takeover::command::check_memory;
 use servers::lifecycle::takeover::{Plan, TakeoverState};
 use servers::lifecycle::{CreateParameters, creation, directory, offline_replay};
 use servers::storage::{self, DirectoryDisk, Disk, Identity, Options, Superblock, WalError};
@@ -47,10 +48,13 @@ pub struct PendingRestore {
 
 impl PendingRestore {
     /// Continues the restore in a node's directory, if there is one, and adjusts `config` to match.
-    pub fn resume(config: &mut Config) -> anyhow::Result<Option<PendingRestore>> {
+    /// `capacity` is the amount of data that the node's memory allows.
+    pub fn resume(config: &mut Config, capacity: u64) -> anyhow::Result<Option<PendingRestore>> {
         let data = &config.data;
         let found = match [PENDING, UNDER_WAY].into_iter().find(|name| data.join(name).exists()) {
-            Some(name) => PendingRestore::open(data, name, config.kind(), config.pinned())?,
+            Some(name) => {
+                PendingRestore::open(data, name, config.kind(), config.pinned(), capacity)?
+            }
             None => None,
         };
         if found.is_some() {
@@ -66,6 +70,7 @@ impl PendingRestore {
         name: &str,
         kind: NodeKind,
         pinned: Option<ClusterId>,
+        capacity: u64,
     ) -> anyhow::Result<Option<PendingRestore>> {
         let (mut disk, path) = (DirectoryDisk::open(data)?, data.join(name));
         let shown = path.display().to_string();
@@ -94,11 +99,17 @@ impl PendingRestore {
                 )
             }
         };
+        // The command has checked this too, but could not know the limits of the node's service.
+        check_memory("this node", capacity, content.as_ref().map_or(0, Content::needed_capacity))
+            .map_err(|why| {
+            let text = format!("{why}, or delete {shown} to cancel the restore");
+            Failure::new(exit::CONFIGURATION, text)
+        })?;
         let under_way = data.join(UNDER_WAY);
         if name == PENDING {
             // Stored before the old files move, since it is read from them.
             let mut earlier = takeover::read_marks(data).map(|it| it.0).unwrap_or_default();
-            earlier.inherited = directory::superseded(&disk, &earlier);
+            earlier.inherited = directory::supersessions(&disk, &earlier);
             takeover::write_marks(data, earlier.clone())?;
             if storage::is_half_quarantined(data) || names.iter().any(|name| storage::is_ours(name))
             {
@@ -114,7 +125,9 @@ impl PendingRestore {
             let TakeoverState { mut old_hosts, mut inherited, .. } = earlier;
             old_hosts.extend(old.map(|it| it.client.clone()).filter(|it| !it.is_empty()));
             if let Some(Content { meta, cluster, .. }) = &content {
-                inherited.extend(meta.roles.superseded.iter().filter(|it| *it != cluster));
+                inherited.extend(
+                    meta.roles.supersessions(*cluster).iter().filter(|it| it.old != *cluster),
+                );
             }
             let kept = TakeoverState { old_hosts, inherited, ..TakeoverState::default() };
             takeover::write_marks(data, kept)?;
@@ -143,10 +156,13 @@ impl PendingRestore {
                     // By now, the lifecycle has added what the other members inherit.
                     let stored = takeover::read_marks(&data);
                     let stored = stored.map_err(|it| failed(io::Error::other(it.to_string())))?;
-                    let superseded = stored.0.inherited;
+                    let mut inherited = stored.0.inherited;
+                    if supersedes_source(content) {
+                        inherited.retain(|it| !content.meta.roles.superseded.contains(&it.old));
+                    }
                     detach_from_old_cluster(content, identity, false);
                     let (mut chunks, meta) = (content.chunks(), &content.meta);
-                    creation::create_restored(disk, identity, meta, &mut *chunks, superseded)?;
+                    creation::create_restored(disk, identity, meta, &mut *chunks, inherited)?;
                     admin::server::audit::restored(meta.position.index);
                 }
                 None => {

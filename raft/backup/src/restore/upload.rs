@@ -31,6 +31,7 @@ pub fn prepare(mut content: Content) -> Result<(File, Source), Failure> {
         sites: content.meta.roles.hosts_by_site(&content.meta.membership),
         read_at: None,
         supersedes: content.meta.roles.superseded.clone(),
+        inherited: content.meta.roles.supersessions(content.cluster),
         old_hosts: BTreeSet::new(),
     };
     Ok((file, source))

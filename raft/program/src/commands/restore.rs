@@ -5,7 +5,9 @@
 mod old_cluster;
 mod partial;
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 
 use backup::formats::content::{Content, KeyLocation};
 use backup::output::with_unchanged_note;
@@ -14,15 +16,18 @@ use backup::restore::source::{self, Source, select, users_of};
 use backup::restore::state::State;
 use backup::restore::{destination, drill, once, staging};
 use backup::selection::until::Until;
+use client::login;
 use config::create::Protection;
 use config::local_node::{LocalNode, NodeDirectory};
 use config::{Address, Transport};
 use console::exit::{self, Failure};
 use console::{logging, print, text};
+use runtime::memory_limit::Allowance;
+use servers::lifecycle::takeover::command::check_memory;
 
 use super::init;
 use super::takeover::{self, Restored};
-use crate::node::{listen, protection};
+use crate::node::{hosting, listen, protection};
 use crate::options::{self, Change};
 
 /// Runs the subcommand.
@@ -31,8 +36,10 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         let text = "--at needs --cluster or --drill; see raft restore --help";
         return Err(Failure::new(exit::USAGE, text).into());
     }
-    if options.with_users && !options.cluster && partial::selection(&options).is_none() {
-        let text = "--with-users needs --cluster, --keys or --db; see raft restore --help";
+    let replaces_nothing = options.save.is_some() || !options.members.is_empty();
+    if options.with_users && replaces_nothing && partial::selection(&options).is_none() {
+        let text =
+            "with --save or --members, --with-users needs --keys or --db; see raft restore --help";
         return Err(Failure::new(exit::USAGE, text).into());
     }
     Until::announce(options.until, options.save.as_ref().is_some_and(|path| path == "-"))?;
@@ -48,7 +55,9 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
             init::paths_and_members("restore", given, options.members.clone())?;
         let transport = options.transport.unwrap_or_default();
         let protection = protection::for_new_cluster(&options.protection, None, transport)?;
-        let (content, done) = read(open(&file)?, &options)?;
+        let (mut content, done) = read(open(&file)?, &options)?;
+        let roles = Arc::make_mut(&mut content.meta.roles);
+        roles.inherited = roles.supersessions(content.cluster);
         return create_cluster(content, &done, &directory, &members, transport, &protection);
     };
     refuse_protection("restore", &options.protection)?;
@@ -74,6 +83,8 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         return Ok(print::line(reason)?);
     }
     let data = settings.data.clone();
+    let capacity =
+        hosting::capacity(Allowance::new(settings.memory, &settings.name, &settings.members));
     let node = staging::RestoreTarget::stopped(settings)?;
     if !node.kind.holds_data() {
         let next = node.stage(None, options.supersede)?;
@@ -93,27 +104,35 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }
     let (mut content, done) = read(source, &options)?;
-    let (voters, listed) = (node.describe_voters(&content.meta), node.members.iter());
-    let listed = listed.map(|member| member.client.clone());
-    let mut done = format!("{done}\n{voters}");
-    if has_data {
-        done += "\nusers and passwords go back to those of the source, even if they were revoked \
-             since. A restore with --cluster keeps the current ones";
-    }
-    for cluster in &content.meta.roles.superseded {
-        done += &format!(
-            "\nthe source has superseded cluster {:016x}, so the restored cluster stops any of its \
-             nodes that it reaches. If that cluster is in use, do not start this node",
-            cluster.0
-        );
-    }
-    if let Some(old) = old_cluster::find(&content, &options, listed, node.cluster)? {
+    check_memory("this node", capacity, content.needed_capacity())
+        .map_err(|why| with_unchanged_note(Failure::new(exit::FAILED, why)))?;
+    let listed = BTreeSet::from_iter(node.members.iter().map(|member| member.client.clone()));
+    let mut done = format!("{done}\n{}", node.describe_voters(&content.meta));
+    if let Some(old) = old_cluster::find(&content, &options, listed.iter().cloned(), node.cluster)?
+    {
         old.record_in(&mut content);
         done.extend(old.notes.iter().map(|note| format!("\n{}", text::plain(note))));
+    }
+    if !options.asks_for_users() {
+        let recorded = recorded_hosts(&content, &options);
+        takeover::refuse_outdated_users(&content, &data, &listed, &recorded)?;
     }
     let next = node.stage(Some(&mut content), options.supersede)?;
     std::mem::forget(content);
     Ok(print::line(format_args!("{done}\n{next}"))?)
+}
+
+/// Logs in with this host's secret, and returns the addresses of the source's members. Without a
+/// secret it returns none, since they may belong to strangers by now, who must not get a password.
+fn recorded_hosts(content: &Content, options: &options::Restore) -> BTreeSet<String> {
+    let secret = LocalNode::at(options.config.as_deref()).and_then(|node| node.secret());
+    let Ok(Some(secret)) = secret else { return BTreeSet::new() };
+    if options.config.is_some() && login::enable_as_node(None, Some(&secret)).is_err() {
+        return BTreeSet::new();
+    }
+    login::require_secret();
+    let addresses = content.meta.membership.contacts.iter().map(|member| &member.client);
+    addresses.filter(|address| !address.is_empty()).cloned().collect()
 }
 
 /// Fails if `--secure`, `--insecure` or `--like` is given in a mode that creates no configuration

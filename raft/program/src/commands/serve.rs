@@ -19,6 +19,7 @@ use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup, Stop};
 use messages::ClusterId;
+use runtime::memory_limit::Allowance;
 use runtime::{
     CheckUpload, Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service,
 };
@@ -64,7 +65,8 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         return Ok(());
     }
     let pinned = config.pinned();
-    let pending = PendingRestore::resume(&mut config)?;
+    let capacity = hosting::capacity(Allowance::of(&config));
+    let pending = PendingRestore::resume(&mut config, capacity)?;
     if let Some(cluster) = &options.join {
         let more = member_list::unlisted_members(&config, cluster);
         config.members.extend(more);
@@ -72,7 +74,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let mut security = tls.map_or_else(Security::plain, Security::from);
     security.dialer = client::login::dialer(); // it also knows passwords
     let settings = DriverSettings {
-        capacity: hosting::capacity(&config),
+        capacity,
         config,
         security,
         application: Application::Store,

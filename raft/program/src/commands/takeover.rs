@@ -26,6 +26,7 @@ use self::hosts::Hosts;
 use self::prompt::Consent;
 use self::replacement::Replacement;
 pub(super) use self::replacement::Restored;
+pub(super) use self::users::refuse_outdated_users;
 use super::member;
 use crate::options::{Change, Takeover};
 
@@ -120,7 +121,11 @@ impl<'a> TakeoverRun<'a> {
         change: &'a Change,
         without: &[String],
     ) -> anyhow::Result<(TakeoverRun<'a>, Hosts)> {
-        login::prefer_secret();
+        match goal {
+            // A node with another secret would move its files, and then fail to join.
+            Goal::Rejoin => login::require_secret(),
+            _ => login::prefer_secret(),
+        }
         let hosts = Hosts::find(change.at.as_deref(), goal)?;
         let without = without.iter().map(|name| name.trim().to_owned()).collect();
         let command = Command::with_unreadable(goal, without, &hosts.facts(), hosts.unreadable())

@@ -136,8 +136,8 @@ pub fn start_store<M: StateMachine + 'static>(
 }
 
 /// Returns how many bytes of data the node's memory allows.
-pub fn capacity(config: &Config) -> u64 {
-    VoterReport { memory: Allowance::of(config).memory(ram()), ..voter_report(config) }.safe_limit()
+pub fn capacity(allowance: Allowance) -> u64 {
+    VoterReport { memory: allowance.memory(ram()), configured: Setting::default() }.safe_limit()
 }
 
 /// Returns the memory settings that the node reports to the cluster. Settings at their defaults are

@@ -98,8 +98,7 @@ pub struct Restore {
     /// Includes only the keys in this database; may be given several times
     #[structopt(long, value_name = "NUMBER", number_of_values = 1, group = "selection", parse(try_from_str = client::url::database))]
     pub db: Vec<u8>,
-    /// With --cluster, --keys or --db, also restores the users and their passwords, even revoked
-    /// ones
+    /// Restores the users and passwords of the source, even revoked ones
     #[structopt(long)]
     pub with_users: bool,
     /// ACL file with the Redis users [default: users.acl next to FILE, if it exists]

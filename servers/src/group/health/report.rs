@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Sites, Term};
+use messages::{
+    Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Sites, Supersession, Term,
+};
 use states::Micros;
 
 use crate::group::api::{PeerStatus, Status};
@@ -45,6 +47,8 @@ pub struct Report {
     pub heirs: BTreeSet<NodeId>,
     /// The clusters that the node's cluster has replaced.
     pub superseded: BTreeSet<ClusterId>,
+    /// See [`MemberRoles::inherited`](messages::MemberRoles::inherited).
+    pub inherited: BTreeSet<Supersession>,
     /// See [`MemberRoles::sites`](messages::MemberRoles::sites).
     pub sites: Sites,
     /// The node's takeover state.
@@ -78,8 +82,6 @@ pub struct TakeoverSummary {
     pub is_configured_standby: bool,
     /// The clusters that an operator has abandoned in favour of the node's cluster.
     pub abandoned: BTreeSet<ClusterId>,
-    /// The superseded clusters that the node has only inherited in a restore.
-    pub inherited: BTreeSet<ClusterId>,
 }
 
 /// What a node has received from another one.
@@ -142,6 +144,7 @@ impl Report {
             standbys: check.roles.standbys_among(membership),
             heirs: check.roles.members_after_forced_takeover(membership, status.id),
             superseded: check.roles.superseded.clone(),
+            inherited: check.roles.inherited.clone(),
             sites: check.roles.sites.clone(),
             takeover: TakeoverSummary::default(),
             members_version: membership.version,

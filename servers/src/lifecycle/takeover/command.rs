@@ -12,7 +12,7 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, LogPosition, NodeId, NodeKind, Sites};
+use messages::{ClusterId, Contact, LogPosition, NodeId, NodeKind, Sites, Supersession};
 
 use self::view::View;
 use super::{Plan, Request, TakeoverState};
@@ -66,7 +66,9 @@ pub struct Source {
     pub read_at: Option<(ClusterId, LogPosition)>,
     /// Further clusters that the operator wants to stop.
     pub supersedes: BTreeSet<ClusterId>,
-    /// The addresses of those clusters' nodes.
+    /// Those of them that the successor only inherits, with the clusters that took their place.
+    pub inherited: BTreeSet<Supersession>,
+    /// The addresses of the nodes of the clusters to stop.
     pub old_hosts: BTreeSet<String>,
 }
 
@@ -104,6 +106,8 @@ pub struct Host {
     /// The clusters that the node's cluster has replaced. For an empty directory, the cluster in
     /// its settings.
     pub superseded: BTreeSet<ClusterId>,
+    /// Those of them that it has only inherited, with their successors.
+    pub inherited: BTreeSet<Supersession>,
     /// The position of the node's last log entry.
     pub last: LogPosition,
     /// The takeover state that is stored in the node's data directory.
@@ -153,6 +157,10 @@ impl Host {
 
     fn has_entries(&self) -> bool {
         self.takeover_state.has_entries(self.cluster, self.last.index)
+    }
+
+    fn supersedes(&self, old: ClusterId, abandoned: &BTreeSet<ClusterId>) -> bool {
+        super::supersedes(&self.superseded, &self.inherited, old, abandoned)
     }
 
     fn has_log(&self) -> bool {
@@ -398,6 +406,23 @@ pub fn agreed_clock(clocks: impl IntoIterator<Item = i64>) -> i64 {
     let mut clocks = Vec::from_iter(clocks);
     clocks.sort_unstable();
     clocks.get(clocks.len().saturating_sub(1) / 2).copied().unwrap_or_default()
+}
+
+/// Checks that a node whose memory allows `capacity` bytes of data can run a state. One that runs
+/// out of memory after a restore can neither serve nor go back.
+///
+/// # Errors
+/// If the state needs more. The text calls the node `node`.
+pub fn check_memory(node: &str, capacity: u64, needed: u64) -> Result<(), String> {
+    if capacity >= needed {
+        return Ok(());
+    }
+    Err(format!(
+        "the memory of {node} allows only {} MiB of data, and it needs room for {} MiB. Give it \
+         more memory",
+        capacity >> 20,
+        needed.div_ceil(1 << 20)
+    ))
 }
 
 fn join_names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {

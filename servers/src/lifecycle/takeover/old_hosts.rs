@@ -2,7 +2,7 @@
 //! stopped. An old node asks only its own members, so it would never find a successor at new
 //! addresses.
 
-use super::TakeoverState;
+use super::{TakeoverState, supersedes};
 use crate::lifecycle::probe_round::ProbeRound;
 use crate::lifecycle::{Action, Context, HostAnswer, Report};
 
@@ -25,7 +25,7 @@ impl Context {
     ) -> bool {
         let takeover_state = &self.settings.takeover_state;
         let may_serve = |its: &Report| {
-            own.superseded.contains(&its.cluster)
+            supersedes(&own.superseded, &own.inherited, its.cluster, &its.takeover.abandoned)
                 && !its.takeover.is_superseded
                 && !its.takeover.abandoned.contains(&own.cluster)
         };

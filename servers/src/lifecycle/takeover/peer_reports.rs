@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, LogIndex};
+use messages::{ClusterId, LogIndex, Supersession};
 
 use super::{Stop, Summary, TakeoverState};
 
@@ -15,6 +15,8 @@ pub struct RunningNodeFacts<'a> {
     pub cluster: ClusterId,
     /// The clusters that the node's cluster has replaced.
     pub superseded: &'a BTreeSet<ClusterId>,
+    /// Those of them that it has only inherited, with their successors.
+    pub inherited: &'a BTreeSet<Supersession>,
     /// The number of voters.
     pub voters: usize,
     /// Whether the node knows a leader. For the deciding node, also requires that it has begun to
@@ -27,8 +29,21 @@ pub struct RunningNodeFacts<'a> {
 impl RunningNodeFacts<'_> {
     /// Returns the clusters whose place an operator has told this node's cluster to take.
     fn taken_over(&self) -> BTreeSet<ClusterId> {
-        self.superseded - &self.summary.inherited
+        Supersession::not_inherited(self.superseded, self.inherited)
     }
+}
+
+/// Returns whether a cluster with these sets supersedes `old`, in whose favour an operator has given
+/// up the `abandoned` clusters. An inherited entry counts until all its takeovers are undone.
+pub(in crate::lifecycle) fn supersedes(
+    superseded: &BTreeSet<ClusterId>,
+    inherited: &BTreeSet<Supersession>,
+    old: ClusterId,
+    abandoned: &BTreeSet<ClusterId>,
+) -> bool {
+    let successors = inherited.iter().filter(|it| it.old == old).map(|it| it.successor);
+    let successors = BTreeSet::from_iter(successors);
+    superseded.contains(&old) && (successors.is_empty() || !successors.is_subset(abandoned))
 }
 
 impl TakeoverState {
@@ -44,14 +59,12 @@ impl TakeoverState {
             is_closed: false,
             is_configured_standby: false,
             abandoned: self.abandoned_for(cluster).collect(),
-            inherited: self.inherited.clone(),
         }
     }
 
     /// Returns the takeover state after learning from other nodes of the same cluster. So a node
     /// that was down or has lost its disk follows an operator's `--cancel` or `--resume` too, and
-    /// one that cannot reach a successor stops as well. One that has joined a restored cluster
-    /// learns what that has only inherited.
+    /// one that cannot reach a successor stops as well.
     pub fn after_peers<'a>(
         &self,
         cluster: ClusterId,
@@ -60,7 +73,6 @@ impl TakeoverState {
         let mut next = self.clone();
         let mut successors = BTreeSet::new();
         for peer in peers {
-            next.inherited.extend(&peer.inherited);
             successors.extend(peer.successor);
             next.abandoned.extend(peer.abandoned.iter().map(|other| (cluster, *other)));
         }
@@ -122,14 +134,15 @@ impl TakeoverState {
         if self.abandoned.contains(&(cluster, other.cluster)) {
             return None;
         }
-        if other.superseded.contains(&cluster) {
+        let abandoned = self.abandoned_for(cluster).collect();
+        if supersedes(other.superseded, other.inherited, cluster, &abandoned) {
             return Some(stop(false));
         }
         // Two groups have taken over, each excluding the other. The one that already serves
         // continues. If both serve, all nodes must make the same choice. A restored copy shares its
         // source's predecessors, but has not taken over from them.
         let is_rival = !own.superseded.contains(&other.cluster)
-            && !(own.superseded - &self.inherited).is_disjoint(&other.taken_over());
+            && !own.taken_over().is_disjoint(&other.taken_over());
         let loses = !own.has_leader || (own.voters, cluster) < (other.voters, other.cluster);
         (is_rival && other.has_leader && loses).then(|| stop(true))
     }

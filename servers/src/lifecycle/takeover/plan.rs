@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{
     ClusterId, Contact, Learner, LogIndex, LogPosition, MemberRoles, Membership, NodeId, Sites,
-    with_absent_hosts,
+    Supersession, with_absent_hosts,
 };
 
 use crate::lifecycle::creation;
@@ -49,8 +49,8 @@ pub struct Upload {
     pub witnesses: BTreeSet<String>,
     /// The addresses of old nodes that do not take part, which the successor stops if it finds them.
     pub old_hosts: BTreeSet<String>,
-    /// The superseded clusters that the successor only [inherits](super::TakeoverState::inherited).
-    pub inherited: BTreeSet<ClusterId>,
+    /// The superseded clusters that the successor only [inherits](MemberRoles::inherited).
+    pub inherited: BTreeSet<Supersession>,
 }
 
 impl Plan {
@@ -120,7 +120,8 @@ impl Plan {
             ..Membership::of(self.voters.iter().map(|voter| voter.node))
         };
         let superseded = &self.replaces | &old.1.superseded;
-        let mut roles = MemberRoles { superseded, ..MemberRoles::default() };
+        let inherited = self.upload.as_ref().map_or(&old.1.inherited, |it| &it.inherited).clone();
+        let mut roles = MemberRoles { superseded, inherited, ..MemberRoles::default() };
         if self.continues_log() {
             members.lease = old.0.lease;
         }

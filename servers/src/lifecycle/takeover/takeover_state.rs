@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, LogIndex, LogPosition, NodeId, Sites};
+use messages::{ClusterId, LogIndex, LogPosition, NodeId, Sites, Supersession};
 
 use super::{Plan, Upload};
 use crate::storage::Identity;
@@ -31,10 +31,9 @@ pub struct TakeoverState {
     /// The node's cluster, if that was restored without asking the other listed hosts, and they
     /// have not answered since. They may have restored clusters of their own.
     pub unconfirmed: Option<ClusterId>,
-    /// The superseded clusters that a restore has inherited from its source, and from the
-    /// directories that it has replaced. No operator has told the node's cluster to take their
-    /// place, so they make it no rival of another cluster that has superseded them.
-    pub inherited: BTreeSet<ClusterId>,
+    /// What a restore [inherits](messages::MemberRoles::inherited) from its source, and from the
+    /// directories that it replaces. It is needed until the node has the cluster's first snapshot.
+    pub inherited: BTreeSet<Supersession>,
 }
 
 /// Records that a node ignores the other members of its cluster, but keeps its files.
@@ -188,7 +187,7 @@ impl TakeoverState {
     /// Returns the clusters that are known here to have given way to `cluster`, even before the
     /// node has that cluster's first snapshot.
     pub fn superseded_by(&self, cluster: ClusterId) -> BTreeSet<ClusterId> {
-        let mut superseded = self.inherited.clone();
+        let mut superseded = BTreeSet::from_iter(self.inherited.iter().map(|it| it.old));
         superseded.extend(self.abandoned_for(cluster));
         if let Some(plan) = self.plan.as_ref().filter(|plan| plan.to == cluster) {
             superseded.extend(&plan.replaces);

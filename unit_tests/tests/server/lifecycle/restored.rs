@@ -125,3 +125,15 @@ fn a_restored_cluster_that_was_most_of_its_list_never_waits_for_new_hosts() {
         [(ServiceState::Open, None); 2]
     );
 }
+
+#[test]
+fn a_node_that_returns_to_its_cluster_forgets_what_a_cancelled_restore_has_inherited() {
+    let mut scene = Scene::new(Origin::Bootstrap(None));
+    let inherited = messages::Supersession { old: ClusterId(5), successor: ClusterId(6) };
+    scene.restart_with(|settings| settings.takeover_state.inherited = [inherited].into());
+    remove(scene.at("a"), C);
+    scene.finds_empty();
+    scene.pass(30);
+    assert!(creation(&scene).is_some());
+    assert!(scene.lifecycle.settings().takeover_state.inherited.is_empty());
+}

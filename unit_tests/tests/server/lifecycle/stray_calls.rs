@@ -95,7 +95,9 @@ fn a_node_that_is_standalone_or_has_no_credentials_serves_at_once() {
 #[test]
 fn a_copy_of_a_successor_yields_while_it_is_called_but_a_successor_does_not() {
     let successor = bootstrapped(|_, _| {});
-    let copy = bootstrapped(|it, _| it.takeover_state.inherited = [ClusterId(6)].into());
+    let mut copy = bootstrapped(|_, _| {});
+    copy.own.inherited =
+        [messages::Supersession { old: ClusterId(6), successor: ClusterId(5) }].into();
     for (mut scene, yields) in [(successor, false), (copy, true)] {
         scene.own.superseded = [ClusterId(6)].into();
         call_for(&mut scene, 30, LED);

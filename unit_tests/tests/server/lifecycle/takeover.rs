@@ -1,5 +1,8 @@
 //! When a node stops for a successor, and which steps of a forced takeover it accepts.
 
+use std::collections::BTreeSet;
+
+use messages::Supersession;
 use servers::lifecycle::takeover::{
     Receiver, Request, RunningNodeFacts, Stage, Stop, Succession, Summary, TakeoverState,
 };
@@ -300,42 +303,73 @@ fn a_node_starts_among_the_hosts_of_any_cluster_that_its_own_has_superseded() {
     }
 }
 
+type Ids = &'static [u64];
+/// Pairs of a superseded cluster and its successor.
+type Pairs = &'static [(u64, u64)];
+
+fn set(ids: Ids) -> BTreeSet<ClusterId> {
+    ids.iter().copied().map(ClusterId).collect()
+}
+
+fn pairs(pairs: Pairs) -> BTreeSet<Supersession> {
+    let pair = |it: &(u64, u64)| Supersession { old: ClusterId(it.0), successor: ClusterId(it.1) };
+    pairs.iter().map(pair).collect()
+}
+
 #[test]
-fn an_inherited_set_stops_only_the_clusters_in_it() {
-    type Ids = &'static [u64];
-    let set = |ids: Ids| std::collections::BTreeSet::from_iter(ids.iter().copied().map(ClusterId));
+fn an_inherited_entry_stops_only_its_cluster_and_only_until_its_takeovers_are_undone() {
     // Cluster 1 meets cluster 2. Each has the clusters that it has superseded, and those of them
     // that it has inherited. The last set was abandoned in favour of cluster 1.
-    let cases: [([Ids; 2], [Ids; 2], Ids, bool); 11] = [
-        ([&[], &[]], [&[1], &[1]], &[], true),
+    type Sets = (Ids, Pairs);
+    let cases: [(Sets, Sets, Ids, bool); 14] = [
+        ((&[], &[]), (&[1], &[(1, 9)]), &[], true),
         // Rivals, and copies, which may have replaced clusters of their own.
-        ([&[6], &[]], [&[6], &[]], &[], true),
-        ([&[6, 7], &[6]], [&[6, 7], &[6]], &[], true),
-        ([&[6], &[]], [&[6], &[6]], &[], false),
-        ([&[6], &[]], [&[6, 7], &[6]], &[], false),
-        ([&[6, 7], &[6]], [&[6], &[]], &[], false),
-        ([&[6, 8], &[6]], [&[6, 7], &[6]], &[], false),
-        // An abandoned cluster excuses no other one. A copy of it cannot be told from a copy of a
-        // later successor, and it is safer to stop than to serve beside that.
-        ([&[], &[]], [&[1, 9], &[1]], &[9], true),
-        ([&[], &[]], [&[1], &[1]], &[9], true),
-        ([&[], &[]], [&[1, 9], &[1, 9]], &[9], true),
-        ([&[], &[]], [&[1], &[]], &[9], true),
+        ((&[6], &[]), (&[6], &[]), &[], true),
+        ((&[6, 7], &[(6, 5)]), (&[6, 7], &[(6, 5)]), &[], true),
+        ((&[6], &[]), (&[6], &[(6, 1)]), &[], false),
+        ((&[6], &[]), (&[6, 7], &[(6, 1)]), &[], false),
+        ((&[6, 7], &[(6, 2)]), (&[6], &[]), &[], false),
+        ((&[6, 8], &[(6, 5)]), (&[6, 7], &[(6, 5)]), &[], false),
+        // Copies of the abandoned cluster.
+        ((&[], &[]), (&[1], &[(1, 9)]), &[9], false),
+        ((&[], &[]), (&[1, 7], &[(1, 9)]), &[9], false),
+        ((&[], &[]), (&[1, 9], &[(1, 8), (1, 9), (9, 8)]), &[8, 9], false),
+        // A later successor, its copies, and a copy of the abandoned cluster that has replaced it.
+        ((&[], &[]), (&[1], &[]), &[9], true),
+        ((&[], &[]), (&[1], &[(1, 8)]), &[9], true),
+        ((&[], &[]), (&[1, 9], &[(1, 8), (9, 8)]), &[9], true),
+        ((&[], &[]), (&[1], &[(1, 8), (1, 9)]), &[9], true),
     ];
+    let summary = &Summary::default();
     for case @ (ours, theirs, abandoned, stops) in cases {
-        let [ours, theirs] = [(1, ours), (2, theirs)].map(|(id, [superseded, inherited])| {
-            let summary = Summary { inherited: set(inherited), ..Summary::default() };
-            (ClusterId(id), set(superseded), summary)
+        let [ours, theirs] = [(1, ours), (2, theirs)].map(|(id, (superseded, inherited))| {
+            (ClusterId(id), set(superseded), pairs(inherited))
         });
-        let [peer, other] = [&ours, &theirs].map(|(cluster, superseded, summary)| {
-            RunningNodeFacts { cluster: *cluster, superseded, voters: 3, has_leader: true, summary }
-        });
-        // The node has joined later, so only its peer knows what their cluster has inherited.
-        let own = RunningNodeFacts { summary: &Summary::default(), ..peer };
+        let [own, other] =
+            [&ours, &theirs].map(|(cluster, superseded, inherited)| RunningNodeFacts {
+                cluster: *cluster,
+                superseded,
+                inherited,
+                voters: 3,
+                has_leader: true,
+                summary,
+            });
         let abandoned = set(abandoned).into_iter().map(|it| (own.cluster, it)).collect();
         let state = TakeoverState { abandoned, ..TakeoverState::default() };
-        assert_eq!(state.after_round(own, &[peer, other]).stop.is_some(), stops, "{case:?}");
+        assert_eq!(state.after_round(own, &[other]).stop.is_some(), stops, "{case:?}");
     }
+}
+
+#[test]
+fn a_copy_announces_the_cluster_that_took_over_if_there_is_only_one() {
+    let mut scene = two_sites(true);
+    (scene.own.superseded, scene.own.last) = (set(&[101, 102, 103]), LogIndex(9));
+    scene.own.inherited = pairs(&[(102, 8), (103, 8), (103, 9)]);
+    scene.finds_intact();
+    scene.pass(1);
+    let lineage = last!(scene, Action::Publish(it) => it.lineage.clone()).flatten();
+    let successors = Vec::from_iter(lineage.unwrap().superseded.into_values());
+    assert_eq!(successors, [CLUSTER, ClusterId(8), CLUSTER]);
 }
 
 #[test]

@@ -32,7 +32,13 @@ fn another_secret_stops_the_first_site_only_after_a_takeover() {
     site.await_no_leader();
     site.ok(2, "takeover --force --yes");
     site.secret = old;
-    site.first_site_stops(&[]);
+    let _first = site.first_site_stops(&[]);
+
+    site.secret = Some(OTHER_SECRET.1);
+    let output = site.run(2, &["takeover", "--rejoin", "--yes"]);
+    let refusal = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && refusal.contains("secret"), "{refusal}");
+    assert!(!refusal.contains("do not answer"), "{refusal}");
 }
 
 #[test]

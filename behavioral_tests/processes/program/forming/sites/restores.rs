@@ -2,6 +2,7 @@
 
 use super::super::{NAMES, Site, logs};
 use crate::common::Process;
+use crate::program::output::done;
 
 impl Site {
     /// Restores the second site host by host, with a list of only its own hosts.
@@ -9,8 +10,7 @@ impl Site {
         let list = [2, 3, 4].map(|it| format!("{}={}", NAMES[it], self.address(it))).join(",");
         let settings = [("RAFT_CLUSTER_MEMBERS", &*list), ("RAFT_STANDBY", "false")];
         let nodes = [2, 3, 4].map(|node| {
-            let said = self.ok(node, &format!("restore {backup}"));
-            assert_eq!(said.contains("the source has superseded"), backup == "after", "{said}");
+            self.ok(node, &format!("restore {backup}"));
             self.start(node, &settings)
         });
         (2..5).for_each(|node| self.await_key(node));
@@ -75,6 +75,67 @@ fn a_sole_voter_that_has_stopped_does_not_stop_the_restored_cluster() {
     // Only calls over some time would stop the restored cluster.
     std::thread::sleep(std::time::Duration::from_secs(2));
     site.awaits(1, &["cli", "set", "later", "yes"], |_| true);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_copy_stops_a_resumed_cluster_only_for_a_takeover_that_was_not_undone() {
+    let site = Site { listed: 2, ..Site::new() };
+    let own = format!("b={}", site.address(1));
+    let alone = [("RAFT_CLUSTER_MEMBERS", &*own)];
+    let take_over = |voter: Process, backup: &str| {
+        let _standby = site.start(1, &[("RAFT_STANDBY", "true")]);
+        site.awaits(0, &["member", "list"], |list| list.contains("stands by"));
+        site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
+        site.await_key(1);
+        drop(voter);
+        site.awaits(1, &["takeover", "--force", "--yes"], |_| true);
+        site.ok(1, &format!("backup {backup} --at {}", site.address(1)));
+        let mut voter = site.start(0, &[]);
+        logs(&mut voter, "has superseded this one");
+        voter
+    };
+    let restore = |line: &str| {
+        site.empty(1);
+        site.ok(1, line);
+        site.start(1, &alone)
+    };
+    let voter = take_over(site.start(0, &[]), "abandoned");
+    site.awaits(0, &["takeover", "--resume", "--yes"], |_| true);
+
+    drop(voter);
+    let copy = restore("restore abandoned");
+    site.await_key(1);
+    site.ok(1, &format!("backup copied --at {}", site.address(1)));
+    let mut voter = site.start(0, &[]);
+    site.awaits(0, &["cli", "set", "later", "yes"], |_| true);
+    assert!(!site.run(0, &["takeover", "--rejoin", "--yes"]).status.success());
+
+    // A copy of the copy, by the other way to restore.
+    drop((voter, copy));
+    site.empty(1);
+    let copy = site.start(1, &alone);
+    site.awaits(1, &["cli", "set", "kept", "no"], |_| true);
+    let mut command = site.raft(1, &["restore", "copied", "--cluster", "--yes"]);
+    done(&command.envs(alone).output().expect("it runs"));
+    voter = site.start(0, &[]);
+    site.awaits(0, &["cli", "set", "later", "yes"], |_| true);
+    drop(copy);
+
+    let superseding = restore("restore abandoned --supersede");
+    logs(&mut voter, "has superseded this one");
+    drop(superseding);
+    site.awaits(0, &["takeover", "--resume", "--yes"], |_| true);
+
+    site.empty(1);
+    site.awaits(0, &["cli", "set", "kept", "no"], |_| true);
+    let marks = std::fs::read(site.data(0).join("takeover")).expect("a file");
+    drop(take_over(voter, "second"));
+    // The first site forgets that it has stopped.
+    std::fs::write(site.data(0).join("takeover"), marks).expect("a file");
+    let _copy = restore("restore second");
+    site.await_key(1);
+    logs(&mut site.start(0, &[]), "has superseded this one");
 }
 
 #[test]

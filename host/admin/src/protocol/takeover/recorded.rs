@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, Contact, LogIndex, LogPosition, NodeId, Sites, Term};
+use messages::{ClusterId, Contact, LogIndex, LogPosition, NodeId, Sites, Supersession, Term};
 use serde::{Deserialize, Serialize};
 use servers::lifecycle::takeover::{Plan, Stage, Stop, Succession, TakeoverState, Upload};
 
@@ -40,6 +40,22 @@ impl From<Id> for ClusterId {
     }
 }
 
+/// A [`Supersession`]: the old cluster and its successor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct IdPair(Id, Id);
+
+impl From<Supersession> for IdPair {
+    fn from(Supersession { old, successor }: Supersession) -> IdPair {
+        IdPair(old.into(), successor.into())
+    }
+}
+
+impl From<IdPair> for Supersession {
+    fn from(IdPair(old, successor): IdPair) -> Supersession {
+        Supersession { old: old.into(), successor: successor.into() }
+    }
+}
+
 /// Converts a set of ids in either direction.
 pub(crate) fn ids<A: Copy, B: From<A> + Ord>(ids: &BTreeSet<A>) -> BTreeSet<B> {
     ids.iter().copied().map(B::from).collect()
@@ -72,7 +88,7 @@ pub struct Recorded {
     #[serde(skip_serializing_if = "Option::is_none")]
     agreed: Option<Id>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    inherited: BTreeSet<Id>,
+    inherited: BTreeSet<IdPair>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -129,7 +145,7 @@ struct RecordedUpload {
     learners: Vec<RecordedMember>,
     witnesses: BTreeSet<String>,
     old_hosts: BTreeSet<String>,
-    inherited: BTreeSet<Id>,
+    inherited: BTreeSet<IdPair>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

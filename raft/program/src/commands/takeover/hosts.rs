@@ -190,7 +190,8 @@ impl Answer {
         uploads.map_or(0, |uploads| uploads.max_request)
     }
 
-    fn host(&self, level: Option<u64>) -> Option<Host> {
+    /// Returns the facts about the node. `level` is that of its cluster, if known.
+    pub fn host(&self, level: Option<u64>) -> Option<Host> {
         match &self.node {
             Node::Member(state) => state.host(&self.address, self.received, level),
             Node::Empty(state) => Some(state.host(&self.address, self.received)),

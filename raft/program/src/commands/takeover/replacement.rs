@@ -58,6 +58,7 @@ impl Replacement {
         if let Some(old) = old {
             (replacement.source.supersedes, replacement.source.old_hosts) =
                 (old.clusters, old.hosts);
+            replacement.source.inherited.clear();
         }
         Ok(replacement)
     }

@@ -1,9 +1,13 @@
-//! Decides which ACL users a cluster has after `raft restore --cluster`. Unless the operator asks
-//! for the source's users, it must never bring back a login that a running node knows to be
-//! revoked, nor lock the operator out.
+//! Decides which ACL users a cluster has after `raft restore`. Unless the operator asks for the
+//! source's users, it must never bring back a login that a node knows to be revoked, nor lock the
+//! operator out.
+
+use std::collections::BTreeSet;
+use std::path::Path;
 
 use backup::formats::content::Content;
 use backup::output::with_unchanged_note;
+use backup::restore::data_directory;
 use client::login;
 use console::exit::{self, Failure};
 use console::text;
@@ -46,7 +50,9 @@ pub fn choose(
         return Err(refusal(exit::USAGE, "--with-users needs a source that includes the users"));
     }
     let current = if wants_source { None } else { fetch(names, hosts)? };
-    if let Some(current) = current.filter(|current| !has_newer_users(content, current)) {
+    if let Some(current) =
+        current.filter(|current| !has_newer_users(content, current.cluster, &current.users))
+    {
         content.replace_users(current.users, current.level);
         let text = "users and passwords stay as they are now; --with-users restores the source's";
         return Ok(Outcome { text, locks_out: false });
@@ -62,6 +68,55 @@ pub fn choose(
         false => "users and passwords are those of the source, even if they were revoked since",
     };
     Ok(Outcome { text, locks_out })
+}
+
+/// Fails if a restore host by host would undo changes to the users. All hosts must get the same
+/// state, so none can keep its own. It looks at the directory `data`, at the `listed` hosts, and at
+/// those `recorded` hosts that still run the source's cluster or a successor.
+pub fn refuse_outdated_users(
+    content: &Content,
+    data: &Path,
+    listed: &BTreeSet<String>,
+    recorded: &BTreeSet<String>,
+) -> Result<(), Failure> {
+    let check = |holder: String, cluster, users: Users| {
+        let source = export::users(&content.replicated.0);
+        if users.are_initial()
+            || are_same(source, &users)
+            || has_newer_users(content, cluster, &users)
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "{holder} has changes to the users that the source lacks, so this restore could bring \
+             back revoked passwords. To keep the current users, start the nodes and restore with \
+             --cluster. To go back to the source's, add --with-users on every host"
+        );
+        Err(with_unchanged_note(Failure::new(exit::FAILED, text::plain(&text))))
+    };
+    if let Some((cluster, users)) = data_directory::users(data) {
+        check(data.display().to_string(), cluster, users)?;
+    }
+    for node in &Hosts::at(&Vec::from_iter(listed | recorded)).answers {
+        let Some(host) = node.host(None).filter(|host| !host.is_empty) else { continue };
+        let is_of_source =
+            host.cluster == content.cluster || host.superseded.contains(&content.cluster);
+        if (is_of_source || listed.contains(&node.address))
+            && let Ok(Some(users)) = transfer::users(node)
+        {
+            check(format!("node {}", node.name()), host.cluster, users)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether both allow the same logins and commands.
+fn are_same(one: &Users, other: &Users) -> bool {
+    let rules = |users: &Users| {
+        let all = Vec::from_iter(users.sorted().iter().map(|it| (it.name.clone(), it.rules())));
+        (all, users.node_passwords().are_revoked)
+    };
+    rules(one) == rules(other)
 }
 
 /// Returns the newest users that any of these nodes of one cluster knows, unless they were never
@@ -82,13 +137,13 @@ fn fetch(names: &[String], hosts: &Hosts) -> Result<Option<Current>, Failure> {
     Ok(newest.zip(facts.first()).map(|(users, it)| Current { cluster: it.cluster, level, users }))
 }
 
-/// Returns whether the content has seen changes to the users that the nodes have missed, as an
-/// archive has if only an outdated node survives.
-fn has_newer_users(content: &Content, current: &Current) -> bool {
+/// Returns whether the content has seen changes that these users of `cluster` lack, as an archive
+/// has if only an outdated node survives.
+fn has_newer_users(content: &Content, cluster: ClusterId, users: &Users) -> bool {
     let source = export::users(&content.replicated.0);
-    match content.cluster == current.cluster {
-        true => source.acl_version() > current.users.acl_version(),
-        false => !source.are_initial() && content.meta.roles.superseded.contains(&current.cluster),
+    match content.cluster == cluster {
+        true => source.acl_version() > users.acl_version(),
+        false => !source.are_initial() && content.meta.roles.superseded.contains(&cluster),
     }
 }
 

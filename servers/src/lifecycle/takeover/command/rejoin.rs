@@ -12,8 +12,9 @@ use crate::lifecycle::takeover::Request;
 pub(super) fn replaces(host: &Host, other: &Host) -> bool {
     let abandons =
         |it: &Host, cluster| it.takeover_state.abandoned.contains(&(it.cluster, cluster));
+    let abandoned = other.takeover_state.abandoned_for(other.cluster).collect();
     other.stopped_for() == Some(host.cluster)
-        || (host.superseded.contains(&other.cluster) && !abandons(other, host.cluster))
+        || (host.supersedes(other.cluster, &abandoned) && !abandons(other, host.cluster))
         || (abandons(host, other.cluster) && !abandons(other, host.cluster))
 }
 

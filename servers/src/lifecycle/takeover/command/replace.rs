@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, NodeKind};
+use messages::{ClusterId, NodeKind, Supersession};
 
 use super::liveness::followed_leader;
 use super::rejoin::replaces;
 use super::view::{Decision, View};
-use super::{Goal, Host, Role, Source, Step, join_names, request_step, roles};
+use super::{Goal, Host, Role, Source, Step, check_memory, join_names, request_step, roles};
 use crate::lifecycle::takeover::{Plan, Request, Upload};
 
 impl<'a> View<'a> {
@@ -229,20 +229,12 @@ impl<'a> View<'a> {
                 host.name()
             ));
         }
-        // A node that runs out of memory after the switch can neither serve nor go back.
-        // One that has the recovered log runs that state already.
+        // A node that has the recovered log runs that state already.
         let grows = |host: &Host| source.read_at != Some((host.cluster, host.last));
-        let mut data_nodes = hosts.iter().filter(|host| host.kind.holds_data() && grows(host));
-        let too_small = data_nodes.find_map(|host| {
-            Some((host.name(), host.capacity.filter(|it| *it < source.needed_capacity)?))
-        });
-        if let Some((name, capacity)) = too_small {
-            return Err(format!(
-                "the memory of node {name} allows only {} MiB of data, and it needs room for {} \
-                 MiB. Give it more memory, or add --without {name}",
-                capacity >> 20,
-                source.needed_capacity.div_ceil(1 << 20)
-            ));
+        for host in hosts.iter().filter(|host| host.kind.holds_data() && grows(host)) {
+            let (name, capacity) = (host.name(), host.capacity.unwrap_or(u64::MAX));
+            check_memory(&format!("node {name}"), capacity, source.needed_capacity)
+                .map_err(|why| format!("{why}, or add --without {name}"))?;
         }
         // Each node needs space for the upload, and for the snapshot that is made from it.
         self.check_disks(lacking, 2 * source.size)?;
@@ -262,6 +254,9 @@ impl<'a> View<'a> {
         let is_left_out =
             |address: &&String| hosts.iter().all(|host| host.contact.client != **address);
         let witnesses = hosts.iter().filter(|host| host.kind == NodeKind::Witness);
+        // No participant remembers the cluster of the excluded hosts. It is probably the source's.
+        let is_forgotten = newest.is_none() && !self.command.without.is_empty();
+        let forgotten = is_forgotten.then_some(source.cluster);
         let upload = Upload {
             state: source.state,
             is_recovery: source.read_at.is_some(),
@@ -269,12 +264,10 @@ impl<'a> View<'a> {
             learners: roles.learners,
             witnesses: witnesses.map(|host| host.name().to_owned()).collect(),
             old_hosts: addresses.filter(|it| !it.is_empty()).filter(is_left_out).cloned().collect(),
-            inherited: inherited(source, hosts),
+            inherited: inherited(source, hosts, forgotten),
         };
         let mut replaced = source.supersedes.clone();
-        // No participant remembers the cluster of the excluded hosts. It is probably the source's.
-        let is_forgotten = newest.is_none() && !self.command.without.is_empty();
-        replaced.extend(is_forgotten.then_some(source.cluster));
+        replaced.extend(forgotten);
         for host in hosts {
             replaced.extend((!host.is_empty).then_some(host.cluster));
             replaced.extend(host.superseded.iter().chain(&host.takeover_state.withdrawn));
@@ -306,13 +299,21 @@ impl<'a> View<'a> {
 
 /// Returns the superseded clusters that the successor only inherits: all but those whose place it
 /// takes itself, or the participants' clusters have taken.
-fn inherited(source: &Source, hosts: &[&Host]) -> BTreeSet<ClusterId> {
-    let is_known = |cluster: &&ClusterId| hosts.iter().any(|it| it.superseded.contains(cluster));
-    let of_source = source.supersedes.iter().filter(|cluster| !is_known(cluster));
-    let of_hosts = hosts.iter().flat_map(|host| &host.takeover_state.inherited);
-    let is_replaced = |it| it == source.cluster || hosts.iter().any(|host| host.cluster == it);
-    let mut inherited = BTreeSet::from_iter(of_source.filter(|it| !is_replaced(**it)).copied());
-    inherited.extend(of_hosts);
+fn inherited(
+    source: &Source,
+    hosts: &[&Host],
+    forgotten: Option<ClusterId>,
+) -> BTreeSet<Supersession> {
+    let mut taken = Supersession::not_inherited(&source.supersedes, &source.inherited);
+    taken.extend(forgotten);
+    let mut inherited = source.inherited.clone();
+    for host in hosts {
+        taken.insert(host.cluster);
+        taken.extend(host.stopped_for());
+        taken.extend(Supersession::not_inherited(&host.superseded, &host.inherited));
+        inherited.extend(host.inherited.iter().chain(&host.takeover_state.inherited));
+    }
+    inherited.retain(|it| !taken.contains(&it.old));
     inherited
 }
 

@@ -105,7 +105,7 @@ impl<'a> View<'a> {
             |host: &Host| active.clone().any(|it| it.superseded.contains(&host.cluster));
         let is_successor = |host: &&Host| {
             host.cluster != old
-                && (host.superseded.contains(&old)
+                && (host.supersedes(old, &self.abandoned())
                     || self.old_cluster_hosts().any(|it| it.stopped_for() == Some(host.cluster)))
                 && (self.is_included(host.name()) || host.leader.is_some())
                 && !self.may_discard_entries(host)

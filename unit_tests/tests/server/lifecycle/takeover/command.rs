@@ -84,7 +84,7 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
         learners: plan.voters.clone(),
         witnesses: ["c".to_owned()].into(),
         old_hosts: ["a:1".to_owned()].into(),
-        inherited: [from].into(),
+        inherited: pairs(&[(4, 5)]),
     };
     let requests = [
         Request::Prepare(plan.clone()),
@@ -120,7 +120,7 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
             agreed: Some(from),
             plan: Some(plan.clone()),
             unconfirmed: Some(to),
-            inherited: [from].into(),
+            inherited: pairs(&[(4, 5)]),
         };
         let json = serde_json::to_string(&Recorded::from(takeover_state.clone())).unwrap();
         assert_eq!(
@@ -194,29 +194,50 @@ fn a_recovery_checks_the_memory_of_only_those_nodes_that_lack_the_recovered_log(
 
 #[test]
 fn a_restore_inherits_the_clusters_whose_place_neither_it_nor_its_hosts_have_taken() {
-    type Ids = &'static [u64];
-    let set = |ids: Ids| BTreeSet::from_iter(ids.iter().copied().map(ClusterId));
-    // The sets of the source, which is of cluster 100, of the hosts, of their inheritance, and of
-    // the successor's inheritance.
-    let cases: [[Ids; 4]; 5] = [
-        [&[101], &[], &[], &[101]],
-        [&[100, 101], &[], &[], &[101]],
-        [&[101], &[101], &[], &[]],
-        [&[101], &[101, 102], &[101], &[101]],
-        [&[], &[101], &[101], &[101]],
+    // What the source passes on, and whether the operator has added `--supersede`. Then what the
+    // hosts have superseded and inherited, and what the successor inherits.
+    let cases: [(Pairs, bool, Ids, Pairs, Pairs); 6] = [
+        (&[(101, 100)], false, &[], &[], &[(101, 100)]),
+        (&[(101, 100)], true, &[], &[], &[]),
+        (&[(101, 100)], false, &[101], &[], &[]),
+        (&[(101, 100)], false, &[101, 102], &[(101, 99)], &[(101, 99), (101, 100)]),
+        (&[], false, &[101], &[(101, 99)], &[(101, 99)]),
+        (&[], true, &[100], &[(100, 99)], &[]),
     ];
-    for [of_source, of_hosts, inherited, expected] in cases {
+    for case @ (of_source, is_superseding, of_hosts, inherited, expected) in cases {
         let mut hosts = standbys();
         for host in &mut hosts {
             (host.superseded, host.uploads) = (set(of_hosts), Some(BTreeSet::new()));
-            host.takeover_state.inherited = set(inherited);
+            host.inherited = pairs(inherited);
         }
         let mut command = Command::new(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
-        let (cluster, supersedes) = (ClusterId(100), set(of_source));
-        command.set_source(Source { cluster, supersedes, ..Source::default() });
+        let (cluster, mut inherited) = (ClusterId(100), pairs(of_source));
+        let mut supersedes = BTreeSet::from_iter(inherited.iter().map(|it| it.old));
+        if is_superseding {
+            supersedes.insert(cluster);
+            inherited.clear();
+        }
+        command.set_source(Source { cluster, supersedes, inherited, ..Source::default() });
         let Step::Upload(plan, _) = command.next(&hosts) else { panic!("no plan") };
-        assert!(plan.replaces.is_superset(&set(expected)));
-        assert_eq!(plan.upload.unwrap().inherited, set(expected), "{of_source:?} {of_hosts:?}");
+        assert!(pairs(expected).iter().all(|it| plan.replaces.contains(&it.old)));
+        assert_eq!(plan.upload.unwrap().inherited, pairs(expected), "{case:?}");
+    }
+}
+
+#[test]
+fn no_node_rejoins_a_copy_of_a_successor_that_it_has_abandoned() {
+    for (successor, joins) in [(ClusterId(108), true), (ClusterId(109), false)] {
+        let mut hosts = standbys();
+        hosts[0] = Host {
+            cluster: SUCCESSOR,
+            superseded: [CLUSTER].into(),
+            inherited: [Supersession { old: CLUSTER, successor }].into(),
+            serves: true,
+            ..hosts[0].clone()
+        };
+        hosts[1].takeover_state.abandoned = [(CLUSTER, ClusterId(109))].into();
+        let step = first_step(Goal::Rejoin, &[], &hosts);
+        assert_eq!(matches!(step, Step::Order(_)), joins, "{step:?}");
     }
 }
 
