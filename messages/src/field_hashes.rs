@@ -146,6 +146,17 @@ impl FieldHashes {
         other.fields.iter().for_each(|field| self.add_field(*field));
     }
 
+    /// Adds hashes that an equal value may lack, or may have of fewer parts. They are left out if
+    /// they would leave the value with a single hash.
+    pub fn add_optional(&mut self, optional: &FieldHashes) {
+        let is_collapsed = self.is_collapsed() || optional.is_collapsed();
+        if !is_collapsed && self.fields.len() + optional.fields.len() <= MAX_PATHS {
+            for field in &optional.fields {
+                self.add_field(FieldHash { is_default: true, ..*field });
+            }
+        }
+    }
+
     fn add_field(&mut self, new: FieldHash) {
         match self.fields.binary_search_by_key(&new.path, |field| field.path) {
             Ok(place) => {

@@ -11,6 +11,7 @@ pub(crate) mod disk;
 mod exact;
 mod field_hashes;
 mod fields;
+mod held_lists;
 mod host;
 mod losses;
 mod memory;

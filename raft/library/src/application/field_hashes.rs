@@ -2,8 +2,8 @@
 //! change for a value. They do not depend on types, so that a field can be widened, wrapped or
 //! flattened.
 //!
-//! The order of a sequence is ignored, since serde does not tell a list that a value holds from one
-//! that its `Serialize` has collected from a hash map.
+//! They ignore the order of a sequence. That of the lists which a state [holds](super::held_lists)
+//! has hashes of its own, which another program may lack.
 //!
 //! Each value adds once to its own path, and its parts add to longer paths. A collection's own value
 //! is its length. More elements or another variant thus change a hash whose count stays the same,
@@ -18,6 +18,7 @@ use serde::ser::{self, Error as _, SerializeMap as _};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::digest::is_list;
+use super::held_lists::Held;
 use super::nesting::MAX_DEPTH;
 
 /// The path component that stands for all elements of a collection or tuple.
@@ -29,6 +30,8 @@ const IS_SOME: u64 = 2;
 const KEYS: u64 = 3;
 /// The path component for the hashes of whole elements or keys.
 const WHOLE: u64 = 4;
+/// The path component for the order of lists.
+const ORDER: u64 = 5;
 /// The value that stands for the content of an `Option`.
 const PRESENT: u64 = 1;
 
@@ -45,6 +48,9 @@ pub trait Sink {
     /// Called after a sequence whose type is known to be a list or a set.
     fn add_order(&mut self, _place: FieldPath, _kind: Sequence, _order: Order) {}
 
+    /// Adds the hash of the order of a list that the value holds.
+    fn add_held_order(&mut self, _place: FieldPath, _value: u64) {}
+
     /// Called before the value of a struct's field.
     fn enter(&mut self, _name: &'static str) {}
 
@@ -58,6 +64,26 @@ impl Sink for FieldHashes {
 
     fn add_whole(&mut self, place: FieldPath, value: u64) {
         FieldHashes::add(self, place, value);
+    }
+}
+
+#[derive(Default)]
+struct StateHashes {
+    values: FieldHashes,
+    orders: FieldHashes,
+}
+
+impl Sink for StateHashes {
+    fn add(&mut self, place: FieldPath, value: u64) {
+        self.values.add(place, value);
+    }
+
+    fn add_whole(&mut self, place: FieldPath, value: u64) {
+        self.values.add(place, value);
+    }
+
+    fn add_held_order(&mut self, place: FieldPath, value: u64) {
+        self.orders.add(place, value);
     }
 }
 
@@ -102,9 +128,13 @@ impl Add for Total {
 }
 
 /// Returns the field hashes of a state, or empty hashes if it cannot be serialized.
-pub fn of_state(state: &impl Serialize) -> FieldHashes {
-    let mut hashes = FieldHashes::default();
-    hash(state, FieldPath::ROOT, &mut hashes).map(|()| hashes).unwrap_or_default()
+pub fn of_state<T: Serialize>(state: &T) -> FieldHashes {
+    let mut hashes = StateHashes::default();
+    let hashed = Held::with_state::<T, _>(|held| {
+        state.serialize(Hasher { held: Some(held), ..Hasher::new(&mut hashes, FieldPath::ROOT) })
+    });
+    hashes.values.add_optional(&hashes.orders);
+    hashed.map(|_| hashes.values).unwrap_or_default()
 }
 
 /// Adds the hashes of a reply. `place` is the position of its command within the log entry.
@@ -115,7 +145,7 @@ pub fn add_reply(reply: &impl Serialize, place: usize, hashes: &mut FieldHashes)
 
 /// Passes the hashes of all parts of a value to `sink`.
 pub fn hash(value: &impl Serialize, place: FieldPath, sink: &mut dyn Sink) -> Result<(), Error> {
-    value.serialize(Hasher { sink, place: place.counting(1), depth: 0, is_key: false }).map(drop)
+    value.serialize(Hasher::new(sink, place)).map(drop)
 }
 
 struct Hasher<'a> {
@@ -124,9 +154,14 @@ struct Hasher<'a> {
     depth: usize,
     /// Whether this is part of a map's key. Order counts there, since a hash map cannot be a key.
     is_key: bool,
+    held: Option<Held>,
 }
 
 impl<'a> Hasher<'a> {
+    fn new(sink: &'a mut dyn Sink, place: FieldPath) -> Hasher<'a> {
+        Hasher { sink, place: place.counting(1), depth: 0, is_key: false, held: None }
+    }
+
     fn add(&mut self, place: FieldPath, value: u64) -> Total {
         self.sink.add(place, value);
         Total { hash: if value == 0 { 0 } else { place.hash(value) }, count: 1 }
@@ -146,6 +181,7 @@ impl<'a> Hasher<'a> {
             place,
             depth: self.depth + 1,
             is_key: self.is_key,
+            held: self.held.and_then(|held| held.part(part)),
         })
     }
 
@@ -159,6 +195,16 @@ impl<'a> Hasher<'a> {
         let place = place.field(WHOLE).counting(total.count);
         self.sink.add_whole(place, total.hash);
         Ok(Total { hash: if total.hash == 0 { 0 } else { place.hash(total.hash) }, ..total })
+    }
+
+    /// Prepares for a struct or tuple whose type has `name` in its name.
+    fn named(self, name: &str) -> Hasher<'a> {
+        Hasher { held: self.held.and_then(|held| held.named(name)), ..self }
+    }
+
+    /// Prepares for a collection of type `I`.
+    fn collection<I>(self, shape: Shape) -> Result<Parts<'a>, Error> {
+        Hasher { held: self.held.and_then(Held::collection::<I>), ..self }.parts(shape)
     }
 
     fn parts(self, shape: Shape) -> Result<Parts<'a>, Error> {
@@ -265,23 +311,26 @@ impl<'a> Serializer for Hasher<'a> {
 
     methods! { self -> Result<Parts<'a>, Error>:
         serialize_seq(_: Option<usize>) = self.parts(Shape::Sequence);
-        serialize_tuple(_: usize) = self.parts(Shape::Tuple);
-        serialize_tuple_struct(_: &str, _: usize) = self.parts(Shape::Tuple);
+        serialize_tuple(_: usize) = self.named("(").parts(Shape::Tuple);
+        serialize_tuple_struct(name: &str, _: usize) = self.named(name).parts(Shape::Tuple);
         serialize_tuple_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant, Shape::Tuple);
         serialize_map(length: Option<usize>) = self.parts(length.map_or(Shape::Fields, |_| Shape::Map));
-        serialize_struct(_: &str, _: usize) = self.parts(Shape::Fields);
+        serialize_struct(name: &str, _: usize) = self.named(name).parts(Shape::Fields);
         serialize_struct_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant, Shape::Fields);
     }
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Hashed {
-        let (mut parts, mut ordered) = (self.parts(Shape::Sequence)?, FieldPath::ROOT);
+        let (mut parts, mut ordered) = (self.collection::<I>(Shape::Sequence)?, FieldPath::ROOT);
         for element in elements {
             ordered = ordered.at(parts.add(&element)?.hash);
         }
         if let Some(kind) = Sequence::of::<I>() {
-            let Hasher { sink, place, .. } = &mut parts.hasher;
+            let Hasher { sink, place, held, .. } = &mut parts.hasher;
             let order = Order { content: place.hash(parts.total.hash), ordered: ordered.hash(0) };
             sink.add_order(*place, kind, order);
+            if held.is_some() && matches!(kind, Sequence::List) && parts.length > 1 {
+                sink.add_held_order(place.field(ORDER).counting(parts.total.count), order.ordered);
+            }
         }
         parts.finish()
     }
@@ -292,7 +341,7 @@ impl<'a> Serializer for Hasher<'a> {
         V: Serialize,
         I: IntoIterator<Item = (K, V)>,
     {
-        let mut parts = self.parts(Shape::Map)?;
+        let mut parts = self.collection::<I>(Shape::Map)?;
         entries.into_iter().try_for_each(|(key, value)| parts.serialize_entry(&key, &value))?;
         parts.finish()
     }
@@ -359,7 +408,7 @@ impl ser::SerializeMap for Parts<'_> {
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
         let (place, depth) = (self.hasher.place, self.hasher.depth);
-        let mut hasher = Hasher { sink: self.hasher.sink, place, depth, is_key: true };
+        let mut hasher = Hasher { sink: self.hasher.sink, place, depth, is_key: true, held: None };
         if self.shape == Shape::Map {
             self.key = hasher.member(place.field(KEYS), key)?;
             self.total = self.total + self.key;

@@ -92,9 +92,8 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
     fn on_restored(&mut self, _initial: &Self) {}
 
     /// Returns a checksum of the state, which the nodes compare to detect diverged replicas. The
-    /// default hashes everything that is serialized, ignoring the order within maps and sets. The
-    /// order within lists counts only with a [stable digest](Application::STABLE_DIGEST). It returns
-    /// zero if the state cannot be serialized, in which case snapshots fail too.
+    /// default hashes everything that is serialized, ignoring the order within maps and sets. It
+    /// returns zero if the state cannot be serialized, in which case snapshots fail too.
     fn digest(&self) -> u64 {
         context::digest_if_collecting(self).unwrap_or_else(|| {
             digest::of(self)

@@ -1,7 +1,8 @@
 //! What counts as a difference between two programs, and as a loss of stored data.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
+use messages::field_hashes::Agreement;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
@@ -58,12 +59,11 @@ fn a_narrower_type_must_keep_each_value() {
 }
 
 #[test]
-fn hashes_ignore_types_and_the_order_of_sequences_except_in_tuples_and_keys() {
+fn hashes_ignore_types_and_the_order_of_sets() {
     let row = || Row { id: 1, tags: ('a'..='z').map(String::from).collect() };
     assert_eq!(field_hashes::of_state(&row()), field_hashes::of_state(&Flattened { row: row() }));
     let list = field_hashes::of_state(&vec![1_u8, 2]);
     assert_eq!(list, field_hashes::of_state(&vec![1.0, 2.0]));
-    assert_eq!(list, field_hashes::of_state(&vec![2_u8, 1]));
     assert_ne!(field_hashes::of_state(&[1, 2]), field_hashes::of_state(&[2, 1]));
     let map = |key: [u8; 2]| field_hashes::of_state(&BTreeMap::from([(key.to_vec(), 1)]));
     assert_ne!(map([1, 2]), map([2, 1]));
@@ -84,6 +84,35 @@ fn an_empty_value_must_stay_empty() {
     let changed = Some(Loss::Value("count".to_owned()));
     assert_eq!(loss::<BTreeMap<String, AtLeastOne>>(json!({"count": 0})), changed);
     assert_eq!(loss::<BTreeMap<String, Option<f64>>>(json!({"count": 0, "none": null})), None);
+}
+
+#[test]
+fn the_order_counts_in_each_list_that_a_state_holds() {
+    #[derive(Serialize)]
+    struct Holder<T> {
+        held: T,
+    }
+
+    fn check<T: Serialize>(hold: fn(Vec<u8>) -> T) {
+        let hashes = |list| field_hashes::of_state(&Holder { held: hold(list) });
+        let agreement = hashes(vec![1, 2]).compare(&hashes(vec![2, 1]));
+        assert_eq!(agreement, Agreement::Different, "{}", std::any::type_name::<T>());
+    }
+    check(|list| list);
+    check(VecDeque::from);
+    check(Vec::into_boxed_slice);
+    check(|list| Some(Box::new(Holder { held: list })));
+    check(|list| (0, Ok::<_, ()>(list)));
+    check(|list| HashMap::from([(0, vec![list])]));
+    check(|list| BTreeMap::from([(list, 1)]));
+}
+
+#[test]
+fn a_list_that_only_one_program_sees_as_held_is_no_difference() {
+    let (list, set) = (|| vec![2_u32, 1], || Listed::<0>([1, 2].into()));
+    let held = field_hashes::of_state(&(list(), list()));
+    assert_eq!(held.compare(&field_hashes::of_state(&(set(), set()))), Agreement::Equal);
+    assert_eq!(held.compare(&field_hashes::of_state(&(list(), set()))), Agreement::Unknown);
 }
 
 /// A set that is serialized through a list, in one of several ways.
