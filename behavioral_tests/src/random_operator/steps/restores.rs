@@ -231,6 +231,12 @@ impl Deployment<'_> {
             *source = named.ok_or_else(|| outcome.error("omits an archive"))?.to_owned();
             outcome = self.persist_with_advice(host, &format!("restore {source}{options}"))?;
         }
+        if outcome.text.contains("has changes to the users") {
+            let has_users = self.credentials.password.is_some();
+            ensure!(has_users, outcome.error("finds changes to users that never existed"));
+            *source += " --with-users";
+            outcome = self.persist(host, &format!("restore {source}{options}"))?;
+        }
         // A backup of the last release has no addresses, and an emptied host knows none.
         if outcome.text.contains("Name them with --old-members") {
             let old = Vec::from_iter(self.members().iter().map(|it| self.address(*it)));
@@ -238,7 +244,9 @@ impl Deployment<'_> {
             outcome = self.persist(host, &line)?;
         }
         if let Some(until) = outcome.word_after("pass --until ") {
-            *source = format!("{} --until {until}", source.split(' ').next().unwrap_or_default());
+            let users = if source.contains(" --with-users") { " --with-users" } else { "" };
+            let path = source.split(' ').next().unwrap_or_default();
+            *source = format!("{path} --until {until}{users}");
         }
         outcome.success()
     }
