@@ -1,6 +1,8 @@
 //! Read-only accessors for the leader's state, which the server can call in any role.
 
-use messages::{Level, LogIndex, LogTime, NodeId, WitnessDiskBudget};
+use std::sync::Arc;
+
+use messages::{Level, LogIndex, LogTime, NodeId, Payload, WitnessDiskBudget};
 
 use crate::{Leader, Replica, State};
 
@@ -38,6 +40,13 @@ impl State {
     /// unless this node is the leader.
     pub fn is_follower_disk_full(&self, follower: NodeId) -> bool {
         self.as_leader().is_some_and(|leader| leader.is_disk_full(follower))
+    }
+
+    /// Returns whether this node is the leader, and would reject any client command for lack of
+    /// disk space, at a quorum or at a witness.
+    pub fn lacks_space_for_commands(&self, replica: &Replica) -> bool {
+        let commands = Payload::Batch(Arc::default());
+        self.as_leader().is_some_and(|leader| leader.check_proposal(replica, &commands).is_some())
     }
 
     /// Returns whether a follower is waiting for a snapshot. Returns false unless this node is the

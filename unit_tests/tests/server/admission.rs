@@ -6,9 +6,9 @@ use std::sync::Arc;
 use messages::Level;
 use servers::group::admission::Overload;
 use servers::group::api::{Outcome, Token};
-use servers::group::server::ServerSettings;
+use servers::group::server::{Event, ServerSettings};
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
-use states::Time;
+use states::{Space, Time};
 use unit_tests::driver::Cluster;
 
 use crate::bench::{command, forward, query};
@@ -302,6 +302,21 @@ fn no_write_is_admitted_behind_an_entry_that_has_outlasted_the_timeout() {
     assert_eq!(cluster.server(1).overload(), Some(Overload::Replicating));
     resume(&mut cluster);
     assert!(is_done(&cluster, tokens[0]));
+}
+
+#[test]
+fn full_disks_are_named_at_once_behind_an_entry_that_they_have_held_up() {
+    for full in [&[1, 2, 3][..], &[2, 3]] {
+        let mut cluster = stalled_after(&["quick 0"]);
+        assert_eq!(burst(&mut cluster, 1, "quick 0", 1).0, 1);
+        full.iter().for_each(|node| cluster.tell(*node, Event::Space(Space::Full)));
+        cluster.run_for(2_600);
+        for node in [1, 2] {
+            let (_, tokens) = burst(&mut cluster, node, "quick 0", 1);
+            assert_eq!(cluster.outcome(tokens[0]), Some(&Outcome::Full), "{full:?}, at {node}");
+        }
+        assert_eq!(cluster.server(1).overload(), None);
+    }
 }
 
 #[test]

@@ -59,6 +59,12 @@ impl<M: StateMachine> Server<M> {
     /// Returns the estimate for a write that this leader may append now. Otherwise makes it wait, or
     /// refuses it.
     pub(super) fn admit_to_log(&mut self, id: RequestId) -> Option<WriteCost> {
+        // Full disks also hold up the entries before this one. Raft's refusal names that cause.
+        if self.admission.oldest_unapplied().is_some()
+            && self.state().lacks_space_for_commands(self.replica())
+        {
+            return Some(WriteCost::NONE);
+        }
         let request = &self.requests.pending[id];
         if matches!(request.requester, Requester::Peer { .. }) && self.is_replication_behind() {
             // A queued write would still use the network after its client had given up.

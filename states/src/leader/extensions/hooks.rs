@@ -82,11 +82,7 @@ impl Leader {
     /// Returns an extension's reason to reject a proposed entry. Plain Raft has none.
     ///
     /// The reasons are full disks, and a witness that has no room for more commands.
-    pub(in crate::leader) fn check_proposal(
-        &self,
-        replica: &Replica,
-        payload: &Payload,
-    ) -> Option<Answer> {
+    pub(crate) fn check_proposal(&self, replica: &Replica, payload: &Payload) -> Option<Answer> {
         if !self.quorum_has_disk_space_for(replica, payload) {
             return Some(Answer::DiskFull);
         }
