@@ -117,13 +117,19 @@ pub struct Order {
 struct Total {
     hash: u64,
     count: u64,
+    /// The number of parts that are not empty. Only these change `hash`.
+    filled: u64,
 }
 
 impl Add for Total {
     type Output = Total;
 
     fn add(self, other: Total) -> Total {
-        Total { hash: self.hash.wrapping_add(other.hash), count: self.count + other.count }
+        Total {
+            hash: self.hash.wrapping_add(other.hash),
+            count: self.count + other.count,
+            filled: self.filled + other.filled,
+        }
     }
 }
 
@@ -164,7 +170,8 @@ impl<'a> Hasher<'a> {
 
     fn add(&mut self, place: FieldPath, value: u64) -> Total {
         self.sink.add(place, value);
-        Total { hash: if value == 0 { 0 } else { place.hash(value) }, count: 1 }
+        let (hash, filled) = if value == 0 { (0, 0) } else { (place.hash(value), 1) };
+        Total { hash, count: 1, filled }
     }
 
     fn leaf(mut self, value: u64) -> Hashed {
@@ -192,7 +199,7 @@ impl<'a> Hasher<'a> {
         if total.count == 1 {
             return Ok(total);
         }
-        let place = place.field(WHOLE).counting(total.count);
+        let place = place.field(WHOLE).counting(total.filled);
         self.sink.add_whole(place, total.hash);
         Ok(Total { hash: if total.hash == 0 { 0 } else { place.hash(total.hash) }, ..total })
     }
@@ -200,6 +207,11 @@ impl<'a> Hasher<'a> {
     /// Prepares for a struct or tuple whose type has `name` in its name.
     fn named(self, name: &str) -> Hasher<'a> {
         Hasher { held: self.held.and_then(|held| held.named(name)), ..self }
+    }
+
+    /// Prepares for parts that a `Serialize` passes one by one, perhaps from a temporary on the heap.
+    fn built(self) -> Hasher<'a> {
+        Hasher { held: None, ..self }
     }
 
     /// Prepares for a collection of type `I`.
@@ -248,7 +260,7 @@ impl Parts<'_> {
             Shape::Sequence if !hasher.is_key => hasher.member(elements, part),
             Shape::Sequence | Shape::Tuple => hasher.part(elements.at(self.length), part),
             // A new field in the key changes the hashes of the value, so it counts there too.
-            Shape::Map => hasher.part(elements.at(key.hash).counting(key.count), part),
+            Shape::Map => hasher.part(elements.at(key.hash).counting(key.filled), part),
         }?;
         self.total = self.total + total;
         Ok(total)
@@ -263,7 +275,7 @@ impl Parts<'_> {
 
 /// Returns the same hash as a flattened field's name has as a key.
 fn hash_field_name(name: &str) -> Total {
-    Total { hash: FieldPath::ROOT.hash(hash_bytes(name.as_bytes())), count: 1 }
+    Total { hash: FieldPath::ROOT.hash(hash_bytes(name.as_bytes())), count: 1, filled: 1 }
 }
 
 impl<'a> Serializer for Hasher<'a> {
@@ -310,11 +322,11 @@ impl<'a> Serializer for Hasher<'a> {
     }
 
     methods! { self -> Result<Parts<'a>, Error>:
-        serialize_seq(_: Option<usize>) = self.parts(Shape::Sequence);
+        serialize_seq(_: Option<usize>) = self.built().parts(Shape::Sequence);
         serialize_tuple(_: usize) = self.named("(").parts(Shape::Tuple);
         serialize_tuple_struct(name: &str, _: usize) = self.named(name).parts(Shape::Tuple);
         serialize_tuple_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant, Shape::Tuple);
-        serialize_map(length: Option<usize>) = self.parts(length.map_or(Shape::Fields, |_| Shape::Map));
+        serialize_map(length: Option<usize>) = self.built().parts(length.map_or(Shape::Fields, |_| Shape::Map));
         serialize_struct(name: &str, _: usize) = self.named(name).parts(Shape::Fields);
         serialize_struct_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant, Shape::Fields);
     }
@@ -329,7 +341,7 @@ impl<'a> Serializer for Hasher<'a> {
             let order = Order { content: place.hash(parts.total.hash), ordered: ordered.hash(0) };
             sink.add_order(*place, kind, order);
             if held.is_some() && matches!(kind, Sequence::List) && parts.length > 1 {
-                sink.add_held_order(place.field(ORDER).counting(parts.total.count), order.ordered);
+                sink.add_held_order(place.field(ORDER).counting(parts.total.filled), order.ordered);
             }
         }
         parts.finish()

@@ -14,6 +14,8 @@ pub struct Held {
     type_name: &'static str,
     /// Separates the caller's variables from those of the state's `Serialize` implementations.
     stack_base: usize,
+    /// Whether the parts are the elements of a held collection, which arrive as temporary references.
+    has_elements: bool,
 }
 
 impl Held {
@@ -25,25 +27,25 @@ impl Held {
             call()
         }
         let marker = 0_u8;
-        let held = Held { type_name: type_name::<T>(), stack_base: ptr::from_ref(&marker).addr() };
+        let stack_base = ptr::from_ref(&marker).addr();
+        let held = Held { type_name: type_name::<T>(), stack_base, has_elements: false };
         in_own_frame(|| serialize(held))
     }
 
     /// Returns the evidence for a part of the current value, unless that may be a temporary.
     pub fn part<T: ?Sized>(self, part: &T) -> Option<Held> {
         let type_name = type_name::<T>();
-        // A slice may belong to a temporary on the heap. The elements of any collection arrive as
-        // temporary references.
+        // A slice may belong to a temporary on the heap.
         let is_slice = type_name.trim_start_matches('&').starts_with('[');
-        let is_held = !is_slice && (type_name.starts_with('&') || !self.is_local(part));
-        is_held.then_some(Held { type_name, ..self })
+        let is_held = !is_slice && (self.has_elements || !self.is_local(part));
+        is_held.then_some(Held { type_name, has_elements: false, ..self })
     }
 
     /// Returns the evidence for a collection of type `I`, unless the current value has another
     /// type, or the elements are borrowed.
     pub fn collection<I>(self) -> Option<Held> {
         let name = type_name::<I>().trim_start_matches('&');
-        self.named(name).filter(|_| !name.contains('&'))
+        Held { has_elements: true, ..self }.named(name).filter(|_| !name.contains('&'))
     }
 
     /// Returns the evidence for what the current value serializes as, unless that is another type.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
 use messages::field_hashes::Agreement;
 use serde::de::DeserializeOwned;
+use serde::ser::{SerializeSeq, SerializeStruct};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
@@ -126,7 +127,17 @@ impl<const WAY: u8> Serialize for Listed<WAY> {
             1 => (list,).serialize(to),
             2 => BTreeMap::from([(0, list)]).serialize(to),
             3 => (&Vec::from_iter(self.0.iter()),).serialize(to),
-            _ => Box::new((list,)).serialize(to),
+            4 => Box::new((list,)).serialize(to),
+            5 => {
+                let (rows, mut sequence) = (Vec::from([list]), to.serialize_seq(Some(1))?);
+                rows.iter().try_for_each(|row| sequence.serialize_element(row))?;
+                sequence.end()
+            }
+            _ => {
+                let mut fields = to.serialize_struct("Listed", 1)?;
+                fields.serialize_field("members", &&list)?;
+                fields.end()
+            }
         }
     }
 }
@@ -142,7 +153,7 @@ fn the_order_does_not_count_in_a_list_that_serialize_builds() {
     let state = || {
         let set = || HashSet::from_iter(0..50);
         let direct = (Listed::<0>(set()), Listed::<1>(set()), Listed::<2>(set()));
-        (direct, Listed::<3>(set()), Listed::<4>(set()))
+        (direct, Listed::<3>(set()), Listed::<4>(set()), Listed::<5>(set()), Listed::<6>(set()))
     };
     assert_eq!(field_hashes::of_state(&state()), field_hashes::of_state(&state()));
 }

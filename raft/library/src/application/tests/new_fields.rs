@@ -178,6 +178,19 @@ fn check<P: Position, D: Data + Default>(is_empty: bool) {
 }
 
 #[test]
+fn an_empty_new_field_hides_no_change_of_an_order_or_behind_a_key() {
+    let old = |value| Old::<u32> { value };
+    let new = |value| New::<Option<u32>> { value, limit: None };
+    for version in [1, 2] {
+        let lists = [hashes(1, &vec![old(1), old(2)]), hashes(version, &vec![new(2), new(1)])];
+        assert_eq!(compare(&lists[0], &lists[1]), Agreement::Different);
+        let before = hashes(1, &BTreeMap::from([(old(1), 97)]));
+        let after = hashes(version, &BTreeMap::from([(new(1), 85)]));
+        assert_eq!(compare(&before, &after), Agreement::Different);
+    }
+}
+
+#[test]
 fn more_data_in_a_higher_version_is_not_taken_for_a_new_field() {
     #[track_caller]
     fn differs<T: Serialize>(less: T, more: T) {
