@@ -355,6 +355,24 @@ fn a_bad_configuration_exits_64_with_file_line_key_and_what_was_expected() {
 }
 
 #[test]
+fn check_config_says_when_protected_mode_refuses_remote_clients() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let node = "RAFT_CLUSTER_MEMBERS=a=127.0.0.1:7001\nRAFT_NAME=a\nRAFT_DATA=/data\n";
+    let listen = "RAFT_CLIENT_LISTEN=0.0.0.0:7001\n";
+    for (settings, warns) in [
+        (String::new(), false),
+        (listen.to_owned(), true),
+        (format!("{listen}RAFT_CLIENT_PROTECTED=false\n"), false),
+        (format!("{listen}RAFT_CLIENT_PASSWORD=horse\n"), false),
+    ] {
+        fs::write(&file, format!("{node}{settings}")).expect("the file");
+        let output = run(&["check-config", file.path().to_str().expect("text")]);
+        let seen = (code(&output), stderr(&output).contains("protected mode refuses"));
+        assert_eq!(seen, (0, warns), "{settings}{}", stderr(&output));
+    }
+}
+
+#[test]
 fn check_config_reads_the_env_files_of_all_services() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let node = "RAFT_STANDALONE=true\nRAFT_DATA=/data\nBACKUP_KEEP=3\n";

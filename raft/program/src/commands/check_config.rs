@@ -50,7 +50,8 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
          85 s per GiB; remove the setting so that the rate adapts to the client load"
             .to_owned()
     });
-    let warnings = warnings.chain(advice).chain(listen::unlisted_addresses(config));
+    let refusals = listen::protected_mode_warning(config).filter(|_| !config.is_standalone);
+    let warnings = warnings.chain(advice).chain(refusals).chain(listen::unlisted_addresses(config));
     for line in warnings.chain(loaded.warnings.iter().cloned()) {
         let _ = writeln!(io::stderr(), "raft: {line}");
     }

@@ -43,25 +43,32 @@ pub fn for_sentinel(config: &Config) -> Option<BoundAddress> {
 
 /// Logs what happens to clients on other hosts, if they can connect and the node has no password.
 pub fn warn_if_exposed(config: &Config) {
-    if config.password.is_some()
-        || config.tls.client_certificates
-        || is_loopback(&config.client_listen)
-    {
-        return;
-    }
-    if config.protected {
+    if let Some(warning) = protected_mode_warning(config) {
         log::log!(
             if config.is_standalone { log::Level::Info } else { log::Level::Warn },
-            "protected mode refuses clients on other hosts unless the default user has a \
-             password: set client.password, or client.protected = false"
+            "{warning}"
         );
-    } else {
+    } else if is_exposed(config) {
         log::warn!(
             "reachable from other hosts: clients at {} need no password; set client.password, or \
              restrict access to this port",
             config.client_listen
         );
     }
+}
+
+/// Returns a warning if protected mode refuses the clients for which the node listens.
+pub fn protected_mode_warning(config: &Config) -> Option<String> {
+    let text = "protected mode refuses clients on other hosts unless the default user has a \
+        password: set client.password, or client.protected = false";
+    (config.protected && is_exposed(config)).then(|| text.to_owned())
+}
+
+/// Returns whether other hosts can reach the client port, and the settings ask them for no login.
+fn is_exposed(config: &Config) -> bool {
+    config.password.is_none()
+        && !config.tls.client_certificates
+        && !is_loopback(&config.client_listen)
 }
 
 /// Returns a warning for each listen address that differs from the node's entry in

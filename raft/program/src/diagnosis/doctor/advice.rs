@@ -133,7 +133,8 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
             format!("Give node {node} the client.password of the other nodes, and restart it.")
         }
         "refuses-clients" => "Give all data nodes the same value of the key named in the message, \
-             and restart those that you change."
+             and restart those that you change. If --can-stop refuses that, first add the password \
+             of a correct node's settings: raft cli acl setuser default '>password'"
             .into(),
         "password-revoked" => format!(
             "Set client.password on node {node} to a current password of the user default, and \
