@@ -315,6 +315,7 @@ impl LocalSnapshots {
         &mut self,
         (now, wall): (Time, WallTime),
         replica: &Replica,
+        has_leader: bool,
         applier: &mut Applier<impl StateMachine>,
     ) -> Option<BackgroundTask> {
         let (newest, is_damaged) =
@@ -327,7 +328,9 @@ impl LocalSnapshots {
                 applier.apply_time_since_snapshot().0
             };
         let grown = applier.bytes_since_snapshot().max(worked * LOG_BYTES_PER_APPLY_MICROSECOND);
-        let is_idle = self.idle_detector.update(now, grown, self.configured_threshold);
+        // Without a leader, the only node that can be elected may have to borrow these entries.
+        let is_idle =
+            self.idle_detector.update(now, grown, self.configured_threshold) && has_leader;
         let due_after = if is_idle { self.idle_threshold_bytes() } else { self.threshold_bytes() };
         let has_turn = || {
             !applier.machine.is_blocked_by_snapshots()

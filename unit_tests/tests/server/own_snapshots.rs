@@ -2,9 +2,11 @@
 //! without threads, and the background worker's work is done step by step, so that the tests control
 //! the order of events.
 
+use servers::group::server::ServerSettings;
 use states::Micros;
 use unit_tests::snapshot_files::at;
 
+use crate::bench::{Bench, command};
 use crate::single_server::Alone;
 
 /// While a snapshot is being written no other is begun, even if a received one is put in place
@@ -132,6 +134,21 @@ fn in_a_lull_one_is_taken_before_the_log_is_as_large_as_the_last() {
     assert_eq!(node.taken(), None, "clients still write");
     node.pass(1_000);
     assert_eq!(node.taken().map(|position| position.index), Some(node.server().applied()));
+}
+
+#[test]
+fn the_lack_of_a_leader_is_no_idle_period() {
+    let settings = ServerSettings { snapshot_bytes: 8_000, ..ServerSettings::default() };
+    let mut cluster = Bench::with_settings(3, settings);
+    cluster.perform_tasks(true);
+    cluster.submit(1, vec![command(&"x".repeat(4_000))]);
+    cluster.run_for(200);
+    cluster.pause(&[1, 2]);
+    cluster.run_for(5_000);
+    assert_eq!(cluster.server(3).snapshot(), None, "a returning node may have to borrow entries");
+    cluster.pause(&[]);
+    cluster.run_for(5_000);
+    assert!(cluster.server(3).snapshot().is_some());
 }
 
 #[test]

@@ -61,9 +61,12 @@ impl<M: StateMachine> Server<M> {
 
     /// Takes the snapshot that is due, if there is one, and updates a witness's budget.
     pub(super) fn take_snapshot_if_due(&mut self) {
+        let has_leader = self.state().leader(self.replica()).is_some();
         let (own, replica) = (&mut self.snapshots.local, &mut self.raft.replica);
         self.outbox.tasks.extend(match &mut self.snapshots.witness_compaction_candidates {
-            None => own.take_if_due((self.now, self.wall_time), replica, &mut self.applier),
+            None => {
+                own.take_if_due((self.now, self.wall_time), replica, has_leader, &mut self.applier)
+            }
             Some(points) => {
                 points.advance(replica, &mut self.applier);
                 replica.set_witness_bytes_used(points.unreleased(replica, &self.applier));
