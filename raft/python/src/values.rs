@@ -3,6 +3,7 @@
 //! Only exact built-in types and registered classes are accepted, because a subclass would come
 //! back as its base class. Decoding never imports anything.
 
+mod containers;
 pub mod hashes;
 pub mod layout;
 mod read;
