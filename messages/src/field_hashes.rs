@@ -187,12 +187,6 @@ impl FieldHashes {
         self.fields.iter().fold(0, |sum, field| sum.wrapping_add(field.hash))
     }
 
-    /// Returns the hash of a value that is the key of a map. No field with its default changes it.
-    pub fn as_key(&self) -> u64 {
-        let set = self.fields.iter().filter(|field| !field.is_default);
-        set.fold(0, |sum, field| sum.wrapping_add(field.hash))
-    }
-
     /// Marks the fields that are still as in the program's initial state.
     pub fn mark_defaults(&mut self, initial: &FieldHashes) {
         for field in &mut self.fields {
