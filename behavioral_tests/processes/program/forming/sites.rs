@@ -1,5 +1,6 @@
 //! Two sites, as `docs/sites.md` promises: the voters a and b, and the standbys c, d and e.
 
+mod bystanders;
 mod credentials;
 mod failures;
 mod restores;

@@ -1,10 +1,13 @@
 //! Recognizes the data directory of a node, and describes the reasons not to trust it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use messages::{ClusterId, Item, Payload};
+use messages::{ClusterId, Item, Membership, Payload, Supersession};
+use runtime::takeover::read_marks;
 use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::restore_with;
+use servers::lifecycle::directory;
 use servers::machine::StateMachine;
 use servers::storage::{self, DirectoryDisk, Inspection, OpenError};
 use store::Store;
@@ -38,6 +41,37 @@ pub fn users(path: &Path) -> Option<(ClusterId, Users)> {
         Ok(())
     }));
     Some((cluster, Users::clone(&mirror.users())))
+}
+
+/// Returns the superseded clusters that a restore inherits from the directory which it replaces.
+pub fn supersessions(path: &Path) -> BTreeSet<Supersession> {
+    let Ok(disk) = DirectoryDisk::open_read_only(path) else { return BTreeSet::new() };
+    directory::supersessions(&disk, &read_marks(path).map(|it| it.0).unwrap_or_default())
+}
+
+/// Returns the client addresses that a stopped node has recorded, as far as its files can be read:
+/// those of its members, and those from a takeover or a restore.
+pub fn addresses(path: &Path) -> BTreeSet<String> {
+    let state = read_marks(path).map(|it| it.0).unwrap_or_default();
+    let mut all = state.old_hosts;
+    all.extend(state.succession.into_iter().flat_map(|it| it.hosts));
+    if let Ok(disk) = DirectoryDisk::open_read_only(path)
+        && let Ok(found) = storage::inspect(&disk)
+    {
+        let of = |members: &Membership| {
+            Vec::from_iter(members.contacts.iter().map(|member| member.client.clone()))
+        };
+        let mut newest = found.snapshot.as_ref().map(|meta| of(&meta.membership));
+        drop(found.visit::<OpenError>(&disk, |entry, _| {
+            if let Payload::Members(members) = &entry.payload {
+                newest = Some(of(members));
+            }
+            Ok(())
+        }));
+        all.extend(newest.into_iter().flatten());
+    }
+    all.retain(|address| !address.is_empty());
+    all
 }
 
 /// Returns the reason not to trust the data in a directory, if there is one.

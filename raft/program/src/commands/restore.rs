@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use backup::formats::content::{Content, KeyLocation};
 use backup::output::with_unchanged_note;
-use backup::restore::data_directory::is_data_directory;
+use backup::restore::data_directory::{self, is_data_directory};
 use backup::restore::source::{self, Source, select, users_of};
 use backup::restore::state::State;
 use backup::restore::{destination, drill, once, staging};
@@ -22,11 +22,12 @@ use config::local_node::{LocalNode, NodeDirectory};
 use config::{Address, Transport};
 use console::exit::{self, Failure};
 use console::{logging, print, text};
+use messages::ClusterId;
 use runtime::memory_limit::Allowance;
 use servers::lifecycle::takeover::command::check_memory;
 
 use super::init;
-use super::takeover::{self, Restored};
+use super::takeover::{self, Hosts, Restored, bystanders};
 use crate::node::{hosting, listen, protection};
 use crate::options::{self, Change};
 
@@ -67,10 +68,13 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
             let source = open(file)?;
             partial::require_selection(&source, &options)?;
             let (content, done) = read(source, &options)?;
-            print::line(done.replacen("restored", "read", 1))?;
+            let notes = superseded_notes(&content, "continue");
+            print::line(format_args!("{}{notes}", done.replacen("restored", "read", 1)))?;
             partial::warning(&options, "the cluster").map(print::line).transpose()?;
             let old = old_cluster::find(&content, &options, listed.iter().cloned(), None)?;
-            Ok(Restored { content, has_wanted_users: options.asks_for_users(), old })
+            let inherits = !options.supersede && !content.meta.roles.superseded.is_empty();
+            let recorded = inherits.then(|| recorded_hosts(&content, &options)).flatten();
+            Ok(Restored { content, has_wanted_users: options.asks_for_users(), old, recorded })
         });
     }
     if let Some(path) = &options.save {
@@ -108,31 +112,72 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         .map_err(|why| with_unchanged_note(Failure::new(exit::FAILED, why)))?;
     let listed = BTreeSet::from_iter(node.members.iter().map(|member| member.client.clone()));
     let mut done = format!("{done}\n{}", node.describe_voters(&content.meta));
+    done += &superseded_notes(&content, "start this node");
     if let Some(old) = old_cluster::find(&content, &options, listed.iter().cloned(), node.cluster)?
     {
         old.record_in(&mut content);
         done.extend(old.notes.iter().map(|note| format!("\n{}", text::plain(note))));
     }
-    if !options.asks_for_users() {
-        let recorded = recorded_hosts(&content, &options);
-        takeover::refuse_outdated_users(&content, &data, &listed, &recorded)?;
-    }
+    refuse_side_effects(&content, &options, (&data, node.cluster), &listed)?;
     let next = node.stage(Some(&mut content), options.supersede)?;
     std::mem::forget(content);
     Ok(print::line(format_args!("{done}\n{next}"))?)
 }
 
+/// Fails if a restore into the directory `data` of the cluster `own` would stop a bystander or undo
+/// changes to the users, unless the operator has asked for that.
+fn refuse_side_effects(
+    content: &Content,
+    options: &options::Restore,
+    (data, own): (&Path, Option<ClusterId>),
+    listed: &BTreeSet<String>,
+) -> Result<(), Failure> {
+    let mut inherited = BTreeSet::new();
+    if !options.supersede {
+        inherited = &content.meta.roles.supersessions(content.cluster)
+            | &data_directory::supersessions(data);
+        inherited.retain(|it| it.old != content.cluster);
+    }
+    if inherited.is_empty() && options.asks_for_users() {
+        return Ok(());
+    }
+    let mut recorded = recorded_hosts(content, options);
+    if let Some(recorded) = recorded.as_mut().filter(|_| !inherited.is_empty()) {
+        recorded.extend(data_directory::addresses(data));
+    }
+    // A node that answers at two addresses is known by the first.
+    let others = &recorded.unwrap_or_default() - listed;
+    let hosts = Hosts::at(&Vec::from_iter(listed.iter().cloned().chain(others)));
+    bystanders::refuse_by_host(&inherited, &hosts, listed, own)?;
+    if options.asks_for_users() {
+        return Ok(());
+    }
+    takeover::refuse_outdated_users(content, data, listed, &hosts)
+}
+
+/// Returns a line about each cluster that the source has superseded, since one that does not answer
+/// now may be in use. `next` is what the operator must not do then.
+fn superseded_notes(content: &Content, next: &str) -> String {
+    let note = |cluster: &ClusterId| {
+        format!(
+            "\nthe source has superseded cluster {:016x}, so the restored cluster may stop its \
+             nodes. If that cluster is in use on other hosts, do not {next}",
+            cluster.0
+        )
+    };
+    content.meta.roles.superseded.iter().map(note).collect()
+}
+
 /// Logs in with this host's secret, and returns the addresses of the source's members. Without a
-/// secret it returns none, since they may belong to strangers by now, who must not get a password.
-fn recorded_hosts(content: &Content, options: &options::Restore) -> BTreeSet<String> {
-    let secret = LocalNode::at(options.config.as_deref()).and_then(|node| node.secret());
-    let Ok(Some(secret)) = secret else { return BTreeSet::new() };
-    if options.config.is_some() && login::enable_as_node(None, Some(&secret)).is_err() {
-        return BTreeSet::new();
+/// secret it returns `None`, since they may belong to strangers by now, who must not get a password.
+fn recorded_hosts(content: &Content, options: &options::Restore) -> Option<BTreeSet<String>> {
+    let secret = LocalNode::at(options.config.as_deref()).and_then(|node| node.secret()).ok()??;
+    if options.config.is_some() {
+        login::enable_as_node(None, Some(&secret)).ok()?;
     }
     login::require_secret();
     let addresses = content.meta.membership.contacts.iter().map(|member| &member.client);
-    addresses.filter(|address| !address.is_empty()).cloned().collect()
+    Some(addresses.filter(|address| !address.is_empty()).cloned().collect())
 }
 
 /// Fails if `--secure`, `--insecure` or `--like` is given in a mode that creates no configuration

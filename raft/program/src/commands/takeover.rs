@@ -3,6 +3,7 @@
 //! gathers facts and carries out the [decisions](servers::lifecycle::takeover::command). Must never
 //! change anything before that was shown and confirmed.
 
+pub(super) mod bystanders;
 mod hosts;
 mod prompt;
 mod replacement;
@@ -22,7 +23,7 @@ use console::{print, text};
 use servers::lifecycle::takeover::command::{Command, Goal, Host, Step};
 use servers::lifecycle::takeover::{Plan, Request};
 
-use self::hosts::Hosts;
+pub(super) use self::hosts::Hosts;
 use self::prompt::Consent;
 use self::replacement::Replacement;
 pub(super) use self::replacement::Restored;
@@ -113,6 +114,8 @@ struct TakeoverRun<'a> {
     until: Option<Until>,
     /// Set for a restore.
     read_source: Option<ReadSource<'a>>,
+    /// [`Restored::recorded`], until the first plan has been checked.
+    recorded: Option<BTreeSet<String>>,
 }
 
 impl<'a> TakeoverRun<'a> {
@@ -141,6 +144,7 @@ impl<'a> TakeoverRun<'a> {
             replacement: None,
             until: None,
             read_source: None,
+            recorded: None,
         };
         Ok((run, hosts))
     }
@@ -148,7 +152,11 @@ impl<'a> TakeoverRun<'a> {
     /// Carries out [`Step::Read`].
     fn read(&mut self, names: &[String], hosts: &Hosts) -> anyhow::Result<()> {
         let replacement = match self.read_source {
-            Some(read) => Replacement::from_restored(read(&self.addresses)?, names, hosts)?,
+            Some(read) => {
+                let mut restored = read(&self.addresses)?;
+                self.recorded = restored.recorded.take();
+                Replacement::from_restored(restored, names, hosts)?
+            }
             None => Replacement::from_survivors(names, hosts, self.until)?,
         };
         self.timeout += Duration::from_secs(replacement.source.size / MIN_COPY_RATE);
@@ -176,6 +184,11 @@ impl<'a> TakeoverRun<'a> {
         let mut has_served = false;
         loop {
             let step = self.command.next(&hosts.facts());
+            if let Some(plan) = proposed_plan(&step)
+                && let Some(recorded) = self.recorded.take()
+            {
+                bystanders::refuse_plan(plan, &hosts, &recorded)?;
+            }
             if seen.insert(progress_fingerprint(&hosts)) {
                 advanced = Instant::now();
             }
@@ -310,6 +323,18 @@ impl<'a> TakeoverRun<'a> {
         ))?;
         print::line("if cluster.id is set, change it to this ID on every host")?;
         Ok(true)
+    }
+}
+
+/// Returns the plan that this step begins to carry out.
+fn proposed_plan(step: &Step) -> Option<&Plan> {
+    match step {
+        Step::Upload(plan, _) => Some(plan),
+        Step::Order(orders) => orders.iter().find_map(|(_, request)| match request {
+            Request::Prepare(plan) => Some(plan),
+            _ => None,
+        }),
+        _ => None,
     }
 }
 

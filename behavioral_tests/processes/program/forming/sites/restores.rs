@@ -10,7 +10,8 @@ impl Site {
         let list = [2, 3, 4].map(|it| format!("{}={}", NAMES[it], self.address(it))).join(",");
         let settings = [("RAFT_CLUSTER_MEMBERS", &*list), ("RAFT_STANDBY", "false")];
         let nodes = [2, 3, 4].map(|node| {
-            self.ok(node, &format!("restore {backup}"));
+            let said = self.ok(node, &format!("restore {backup}"));
+            assert_eq!(said.contains("the source has superseded"), backup == "after", "{said}");
             self.start(node, &settings)
         });
         (2..5).for_each(|node| self.await_key(node));

@@ -198,6 +198,12 @@ impl Answer {
         }
     }
 
+    /// Returns the names and addresses of the node itself, and of the hosts that it knows.
+    pub fn known_addresses(&self) -> impl Iterator<Item = (&str, &String)> {
+        let others = self.neighbours().into_iter().map(|(name, address)| (name.as_str(), address));
+        others.chain([(self.name(), &self.address)])
+    }
+
     fn knows(&self, name: &str) -> bool {
         self.host(None).is_some_and(|it| it.listed.contains(name) || it.members.contains_key(name))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use backup::selection::until::time;
-use messages::ClusterId;
+use messages::{ClusterId, LogPosition};
 use servers::lifecycle::takeover::command::{Host, agreed_clock};
 use servers::lifecycle::takeover::{Plan, Request};
 use servers::os::clock;
@@ -185,7 +185,7 @@ fn explain_takeover(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
 }
 
 fn describe(host: &Host, hosts: &Hosts) -> String {
-    if host.is_empty {
+    if host.is_empty || host.last == LogPosition::ZERO {
         return format!("node {} is empty", host.name());
     }
     let written = last_write_time(host, hosts);

@@ -1,5 +1,6 @@
 //! The state with which `raft restore --cluster` or `raft recover` replaces a cluster.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
 
@@ -25,6 +26,8 @@ pub struct Restored {
     pub has_wanted_users: bool,
     /// The cluster to stop, for `--supersede`.
     pub old: Option<OldCluster>,
+    /// The addresses that the source records, if the restore must look for bystanders.
+    pub recorded: Option<BTreeSet<String>>,
 }
 
 /// A state that is ready to be sent.
@@ -49,7 +52,7 @@ impl Replacement {
 
     /// Prepares a restore. The named nodes know the users of the running cluster.
     pub fn from_restored(
-        Restored { mut content, has_wanted_users, old }: Restored,
+        Restored { mut content, has_wanted_users, old, .. }: Restored,
         names: &[String],
         hosts: &Hosts,
     ) -> Result<Replacement, Failure> {

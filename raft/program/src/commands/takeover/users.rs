@@ -71,20 +71,19 @@ pub fn choose(
 }
 
 /// Fails if a restore host by host would undo changes to the users. All hosts must get the same
-/// state, so none can keep its own. It looks at the directory `data`, at the `listed` hosts, and at
-/// those `recorded` hosts that still run the source's cluster or a successor.
+/// state, so none can keep its own. It looks at the directory `data`, and at those `hosts` that are
+/// `listed`, or still run the source's cluster or a successor.
 pub fn refuse_outdated_users(
     content: &Content,
     data: &Path,
     listed: &BTreeSet<String>,
-    recorded: &BTreeSet<String>,
+    hosts: &Hosts,
 ) -> Result<(), Failure> {
     let check = |holder: String, cluster, users: Users| {
         let source = export::users(&content.replicated.0);
-        if users.are_initial()
-            || are_same(source, &users)
-            || has_newer_users(content, cluster, &users)
-        {
+        // After a takeover, both clusters may have changed their users.
+        let is_older = content.cluster == cluster && has_newer_users(content, cluster, &users);
+        if users.are_initial() || are_same(source, &users) || is_older {
             return Ok(());
         }
         let text = format!(
@@ -97,7 +96,7 @@ pub fn refuse_outdated_users(
     if let Some((cluster, users)) = data_directory::users(data) {
         check(data.display().to_string(), cluster, users)?;
     }
-    for node in &Hosts::at(&Vec::from_iter(listed | recorded)).answers {
+    for node in &hosts.answers {
         let Some(host) = node.host(None).filter(|host| !host.is_empty) else { continue };
         let is_of_source =
             host.cluster == content.cluster || host.superseded.contains(&content.cluster);
@@ -141,10 +140,8 @@ fn fetch(names: &[String], hosts: &Hosts) -> Result<Option<Current>, Failure> {
 /// has if only an outdated node survives.
 fn has_newer_users(content: &Content, cluster: ClusterId, users: &Users) -> bool {
     let source = export::users(&content.replicated.0);
-    match content.cluster == cluster {
-        true => source.acl_version() > users.acl_version(),
-        false => !source.are_initial() && content.meta.roles.superseded.contains(&cluster),
-    }
+    let is_successor = !source.are_initial() && content.meta.roles.superseded.contains(&cluster);
+    (content.cluster == cluster || is_successor) && source.acl_version() > users.acl_version()
 }
 
 /// Returns whether this process could still log in with these users. The password with which it
