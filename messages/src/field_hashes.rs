@@ -10,8 +10,9 @@
 
 use std::cmp::Ordering;
 
-/// Maximum number of paths. A value with more has only one hash.
-const MAX_PATHS: usize = 1024;
+/// Maximum number of paths. A value with more has only one hash. Python's linked records have
+/// paths for each route to them, and the hashes of a value must fit into one page of outcome records.
+const MAX_PATHS: usize = 8192;
 /// Maximum number of names in a path, which recursive types would exceed. Of the deeper names, the
 /// last one extends the path, and the others join the context.
 const MAX_PATH_LENGTH: u32 = 16;

@@ -203,15 +203,13 @@ impl Machine {
         })
     }
 
-    /// Returns the digest of the instance. A failure here only causes the warning `digest-failed`.
-    fn state_digest(&self) -> u64 {
+    /// Encodes the instance, and returns what hashes it on any thread. A failure here only
+    /// causes the warning `digest-failed`.
+    fn state_digest(&self) -> impl FnOnce() -> u64 + Send + use<> {
         let state = self.encode_state().unwrap_or_else(|why| fail(why));
         // From level 14 on, only what `field_hashes` would confirm may count as a difference.
-        if self.level >= Level::FOURTEENTH {
-            hashes::of_state(&state).total()
-        } else {
-            xxh3_64(&state)
-        }
+        let is_by_fields = self.level >= Level::FOURTEENTH;
+        move || if is_by_fields { hashes::of_state(&state).total() } else { xxh3_64(&state) }
     }
 }
 
@@ -416,11 +414,11 @@ impl StateMachine for Machine {
     }
 
     fn digest(&self) -> u64 {
-        self.state_digest().wrapping_add(lock(&self.objects).digest())
+        self.state_digest()().wrapping_add(lock(&self.objects).digest())
     }
 
     fn deep_digest(&mut self) -> DigestSteps {
-        Box::new(iter::once(self.state_digest()).chain(lock(&self.objects).deep_digest()))
+        Box::new(iter::once_with(self.state_digest()).chain(lock(&self.objects).deep_digest()))
     }
 
     fn field_hashes(&mut self) -> FieldHashSteps {

@@ -130,7 +130,7 @@ struct Six<T> {
 }
 
 /// A value with more paths of field names than a digest keeps apart.
-type Wide = Six<Box<Six<Six<Six<u8>>>>>;
+type Wide = Six<Box<Six<Box<Six<Six<Six<u8>>>>>>>;
 
 /// Stores a state, stops cleanly, and returns whether a program with the state `U` loads it.
 async fn load<T: Data, U: Data>(state: T) -> Result<(), String> {

@@ -50,10 +50,11 @@ fn records_of_another_cluster_or_beyond_the_log_are_dropped() {
 #[test]
 fn a_value_with_too_many_paths_differs_only_within_one_version() {
     let wide = |version, paths| hashes(version, &Vec::from_iter((0..paths).map(|name| (name, 1))));
-    assert_eq!(wide(1, 2_000).compare(&wide(2, 2_000)), Agreement::Equal);
-    assert_eq!(wide(1, 2_000).compare(&wide(1, 2_001)), Agreement::Different);
-    for paths in [1_000, 2_000] {
-        assert_eq!(wide(1, paths).compare(&wide(2, 2_001)), Agreement::Unknown);
+    assert_eq!(wide(1, 9_000).compare(&wide(2, 9_000)), Agreement::Equal);
+    assert_eq!(wide(1, 9_000).compare(&wide(1, 9_001)), Agreement::Different);
+    assert_eq!(wide(2, 8_000).compare(&wide(1, 8_001)), Agreement::Different);
+    for paths in [1_000, 9_000] {
+        assert_eq!(wide(1, paths).compare(&wide(2, 9_001)), Agreement::Unknown);
     }
 }
 
