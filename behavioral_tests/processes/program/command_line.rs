@@ -357,7 +357,8 @@ fn a_bad_configuration_exits_64_with_file_line_key_and_what_was_expected() {
 #[test]
 fn check_config_says_when_protected_mode_refuses_remote_clients() {
     let file = tempfile::NamedTempFile::new().expect("a file");
-    let node = "RAFT_CLUSTER_MEMBERS=a=127.0.0.1:7001\nRAFT_NAME=a\nRAFT_DATA=/data\n";
+    let node = "RAFT_CLUSTER_MEMBERS=a=127.0.0.1:7001\nRAFT_NAME=a\nRAFT_DATA=/data\n\
+        RAFT_CLUSTER_SECRET=3f9c1e7a5b2d48c6a0e4f7b1d9c30001\n";
     let listen = "RAFT_CLIENT_LISTEN=0.0.0.0:7001\n";
     for (settings, warns) in [
         (String::new(), false),
