@@ -74,7 +74,7 @@ def test_the_order_of_fields_that_share_an_object_is_no_difference(
     def tickets(step: int, name: str = "ada", owner: int = 0) -> Make:
         def make() -> dict[str, Any]:
             user, team = record("User", "name", "team"), record("Team", *["lead", "tags"][::step])
-            ticket = record("Ticket", *["author", "owner", "labels", "groups"][::step])
+            ticket = record("Issue", *["author", "owner", "labels", "groups"][::step])
             labels = ["urgent"]
             users = [user(name, team(lead=None, tags=labels)), user("bob", None)]
             users[0].team.lead = users[0]
@@ -93,7 +93,7 @@ def test_a_new_field_may_refer_to_existing_objects(site: Site, depth: int) -> No
         def make() -> dict[str, Any]:
             user = record("User", "name", "address")(name, record("Address", "city")("Oslo"))
             fields = ["assignee", "author"] if is_new else ["author"]
-            ticket = record("Ticket", *fields)(*[user] * len(fields))
+            ticket = record("Issue", *fields)(*[user] * len(fields))
             index = {"index": {name: user}} if is_new else {}
             return index | {"ticket": below(depth, ticket), "users": [user]}
 
