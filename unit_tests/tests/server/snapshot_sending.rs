@@ -59,6 +59,19 @@ fn what_is_only_slow_is_not_sent_again() {
 }
 
 #[test]
+fn silence_begins_only_when_a_slow_read_has_ended() {
+    let mut leader = Leading::with_snapshot_of(400, quickly());
+    leader.has_taken(0);
+    leader.pass(400);
+    leader.read_all();
+    leader.sent.clear();
+    leader.pass(400);
+    assert_eq!(leader.parts(), []);
+    leader.pass(200);
+    assert_eq!(leader.parts(), [(0, 0)]);
+}
+
+#[test]
 fn as_much_of_a_snapshot_is_under_way_as_of_the_log() {
     let mut leader = Leading::with_snapshot_of(1 << 30, ServerSettings::default());
     leader.has_taken(0);

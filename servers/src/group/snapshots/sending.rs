@@ -234,7 +234,8 @@ impl SnapshotSender {
             self.restart(to); // the file was replaced, or is unreadable
             return Some(Err(Input::SnapshotFailed(to)));
         };
-        transfer.transmitted = offset + bytes.len() as u64;
+        // If slow reads counted as silence, each probe would queue their window again behind them.
+        (transfer.transmitted, transfer.last) = (offset + bytes.len() as u64, now);
         Some(Ok(transfer.part(term, offset, bytes.into())))
     }
 
