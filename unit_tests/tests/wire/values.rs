@@ -624,7 +624,7 @@ fn with_fitness(fitness: Fitness) -> Content {
 }
 
 fn outcome_record((index, kind): (u64, DigestKind)) -> OutcomeRecord {
-    let field = |path, hash, is_default| FieldHash { path, hash, count: 0, is_default };
+    let field = |path, hash, is_default| FieldHash { path, hash, count: 300, is_default };
     let fields = vec![field(2, u64::MAX, false), field(70_000, 0, true)];
     let outcome = FieldHashes { version: 300, fields };
     let digest = if kind == DigestKind::Absent { FieldHashes::default() } else { outcome.clone() };
