@@ -17,8 +17,6 @@ use crate::server::RedisServer;
 /// new cluster is protected at once and an idle node seldom wakes.
 const INITIAL_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest interval while an unreported password waits for a leader.
-const ELECTION_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Keeps the log's record of this node's password up to date, and logs any warning about that
 /// password. The users must have been fetched from the cluster first. Never returns.
@@ -56,9 +54,6 @@ pub async fn keep_password_reported(server: &RedisServer, backend: &impl Backend
         }
         logged = warning.map(|warning| warning.kind);
         lazy_timer::sleep(interval).await;
-        // The first election would use up the short intervals.
-        let awaits_leader =
-            status.leader.is_none() && access_control.has_password() && !was_recorded;
-        interval = (2 * interval).min(if awaits_leader { ELECTION_INTERVAL } else { MAX_INTERVAL });
+        interval = MAX_INTERVAL.min(2 * interval);
     }
 }
