@@ -104,7 +104,7 @@ lint_python() {
     env -C "$1" "$PWD/target/linters/bin/ruff" format --no-cache --check .
 }
 
-newest_release() { echo 09bffddc; }
+newest_release() { echo 0c02839d; }
 
 build_version() {
     local source=target/released/source

@@ -2,7 +2,7 @@
 name: raft
 
 x-node: &node
-  image: ${RAFT_IMAGE:-localhost/raft:0.6.0}
+  image: ${RAFT_IMAGE:-localhost/raft:0.7.0}
   environment:
     RAFT_CLUSTER_MEMBERS: a,b,c
     RAFT_CLUSTER_SECRET: ${RAFT_CLUSTER_SECRET:?put it into the file .env}

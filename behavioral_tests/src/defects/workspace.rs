@@ -13,7 +13,7 @@ use super::detector::Target;
 
 /// Cargo profile for the simulator. A test keeps the debug profile, since optimizing it would take
 /// longer than it runs.
-const PROFILE: &str = "mutations";
+const PROFILE: &str = "optimized";
 
 /// The copy of the workspace.
 #[derive(Debug)]

@@ -1,7 +1,5 @@
 //! A restore without `--supersede` refuses to stop a serving cluster that it does not replace.
 
-mod upgrade;
-
 use std::fs;
 use std::process::Output;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use backup::output::with_unchanged_note;
 use console::exit::{self, Failure};
 use console::text;
-use messages::{ClusterId, Level, Supersession};
+use messages::{ClusterId, Supersession};
 use servers::lifecycle::takeover::command::Host;
 use servers::lifecycle::takeover::{Plan, RunningNodeFacts, Summary};
 
@@ -57,14 +57,14 @@ fn refuse<'a>(
     is_replaced: impl Fn(&Host) -> bool,
 ) -> Result<(), Failure> {
     for node in nodes {
-        let Some(host) = node.host(Some(Level::FOURTEENTH.0)) else { continue };
+        let Some(host) = node.host(None) else { continue };
         let serves = host.leader.is_some() && host.takeover_state.stop_of(host.cluster).is_none();
         if !serves || is_replaced(&host) || !would_stop(&host, superseded, inherited) {
             continue;
         }
         let why = match superseded.contains(&host.cluster) {
             true => "since it was superseded earlier",
-            false => "since that node runs an older version, and would take the copy for a rival",
+            false => "since it would take the restored cluster for a rival",
         };
         let text = format!(
             "cluster {:016x} is serving, with node {} at {}, and the restored cluster would stop \
@@ -86,7 +86,7 @@ fn would_stop(
     superseded: &BTreeSet<ClusterId>,
     inherited: &BTreeSet<Supersession>,
 ) -> bool {
-    let (summary, none) = (&Summary::default(), &BTreeSet::new());
+    let summary = &Summary::default();
     let own = RunningNodeFacts {
         cluster: host.cluster,
         superseded: &host.superseded,
@@ -99,8 +99,7 @@ fn would_stop(
         // Its ID is not chosen yet, and will differ from all others.
         cluster: ClusterId::default(),
         superseded,
-        // Version 0.5.0 takes every entry for a takeover by the cluster that reports it.
-        inherited: if host.is_outdated { none } else { inherited },
+        inherited,
         has_leader: true,
         ..own
     };
