@@ -51,6 +51,9 @@ pub struct SafetyChecker<M> {
     /// Whether the reference state machine has changed since the last command without executing
     /// one, for example because time has passed.
     reference_changed_without_command: bool,
+    /// A rise of the level can change the reply to a query without changing the digest, and a reply
+    /// does not show on which side of the rise it was given.
+    level_rose_since_last_command: bool,
     /// The numbers of the commands whose clients were told that they will never take effect.
     refused_commands: BTreeSet<u64>,
     /// For each client and process, the commands that have ended there as uncertain since the last
@@ -106,6 +109,7 @@ impl<M: StateMachine> SafetyChecker<M> {
             newly_committed_commands: Vec::new(),
             reference: Reference::new(machine),
             reference_changed_without_command: false,
+            level_rose_since_last_command: false,
             refused_commands: BTreeSet::new(),
             uncertain_commands: BTreeMap::new(),
             overtaken_commands: BTreeSet::new(),

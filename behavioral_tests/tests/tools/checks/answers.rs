@@ -1,7 +1,7 @@
 //! Tests of the checks on replies to clients.
 
 use bytes::Bytes;
-use messages::Operation;
+use messages::{Level, Operation};
 use servers::group::api::Outcome;
 
 use super::*;
@@ -21,6 +21,11 @@ fn write(number: u64) -> Operation {
 
 fn read() -> Operation {
     Operation::Query(Bytes::new())
+}
+
+/// The reply of another machine that has seen the same commands.
+fn other(reply: &Bytes) -> Bytes {
+    Bytes::from([&reply[..16], &7u64.to_le_bytes()].concat())
 }
 
 #[test]
@@ -76,12 +81,22 @@ fn a_command_is_answered_with_its_own_place() {
 fn an_answer_is_the_machines() {
     let mut checks = committed(&[entry(1, 1, 10), entry(2, 1, 20)]);
     let seen = answers(&[10, 20]);
-    let other = |reply: &Bytes| Bytes::from([&reply[..16], &7u64.to_le_bytes()].concat());
     let (first, second) = (other(&seen[0]), other(&seen[1]));
     refuses(check_outcome(&asked(vec![write(10)], 0), &done(&[first]), &mut checks), "reply");
     let read = asked(vec![read()], 0);
     refuses(check_outcome(&read, &done(&[second]), &mut checks), "another's reply");
     assert_eq!(check_outcome(&read, &done(&seen[1..]), &mut checks), Ok(()));
+}
+
+#[test]
+fn a_query_is_not_compared_across_a_rise_of_the_level() {
+    let raise = Entry { payload: Payload::RaiseLevel(Level::NEWEST), ..entry(2, 1, 0) };
+    let entries = [entry(1, 1, 10), raise, entry(3, 1, 20)];
+    let seen = answers(&[10, 20]);
+    let (read, mut before) = (asked(vec![read()], 0), committed(&entries[..2]));
+    assert_eq!(check_outcome(&read, &done(&[other(&seen[0])]), &mut before), Ok(()));
+    let mut after = committed(&entries);
+    refuses(check_outcome(&read, &done(&[other(&seen[1])]), &mut after), "another's reply");
 }
 
 #[test]

@@ -68,6 +68,7 @@ impl<M: StateMachine> SafetyChecker<M> {
         let before = self.reference.machine().digest();
         if let Payload::RaiseLevel(level) = entry.payload {
             self.reference.raise_level(level);
+            self.level_rose_since_last_command = true;
         }
         self.reference.advance(at);
         if let Payload::WallClock(wall) = entry.payload {
@@ -83,6 +84,7 @@ impl<M: StateMachine> SafetyChecker<M> {
             let number = number_of(command);
             self.reference.apply(at, command, &mut Vec::new());
             self.reference_changed_without_command = false;
+            self.level_rose_since_last_command = false;
             self.newly_committed_commands.push(user_command(command));
             self.history_hash_after_each_command.push(self.reference.seen());
             if self
@@ -203,8 +205,9 @@ impl<M: StateMachine> SafetyChecker<M> {
                 1
             }
             Operation::Query(query) => {
-                let comparable =
-                    self.reference.seen() == seen && !self.reference_changed_without_command;
+                let comparable = self.reference.seen() == seen
+                    && !self.reference_changed_without_command
+                    && !self.level_rose_since_last_command;
                 if comparable && self.reference.ask(query, shown.now) != own {
                     return Err(format!("answer: a query at {length} got another's reply"));
                 }
