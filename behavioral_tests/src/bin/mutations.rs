@@ -44,7 +44,7 @@ struct Options {
     /// Builds `raft` with this defect, and prints its path last
     #[structopt(long, value_name = "NAME", group = "task")]
     build: Option<String>,
-    /// Lists all defects, and those that need a feature that does not exist
+    /// Lists all defects
     #[structopt(long, group = "task")]
     list: bool,
 }
@@ -74,7 +74,8 @@ fn perform(options: Options) -> Result<bool> {
         chosen.retain(|defect| names.contains(&defect.name));
     }
     if options.list {
-        list(&root, &all).map(|()| true)
+        list(&all);
+        Ok(true)
     } else if let Some(name) = options.build {
         build(&root, defects::named(&all, &name)?).map(|()| true)
     } else if let Some(first) = options.hits {
@@ -85,18 +86,13 @@ fn perform(options: Options) -> Result<bool> {
 }
 
 /// Prints all defects. Write errors are ignored, as the reader may close the pipe early.
-fn list(root: &Path, all: &[Defect]) -> Result<()> {
+fn list(all: &[Defect]) {
     let mut out = std::io::stdout().lock();
     for defect in all {
         let (rule, detector) = (&defect.rule, &defect.detector);
         let text = format!("{}\n    Rule: {rule}\n    Found by: {detector}", defect.summary);
         let _ = writeln!(out, "{}\n    {text}", defect.name);
     }
-    let _ = writeln!(out, "\nnot yet:");
-    for (name, why) in defects::not_yet(root)? {
-        let _ = writeln!(out, "{name}\n    {why}");
-    }
-    Ok(())
 }
 
 /// Applies the patch without a switch, so that the program needs no environment variable.
@@ -128,11 +124,10 @@ fn try_defects(root: &Path, all: &[Defect], chosen: &[&Defect], records: bool) -
     })?;
     let failed = [&missed[..], &broken[..]].concat();
     println!(
-        "\n{} found, {} not found, {} broken, {} not yet, {:.0} s",
+        "\n{} found, {} not found, {} broken, {:.0} s",
         chosen.len() - failed.len(),
         missed.len(),
         broken.len(),
-        defects::not_yet(root)?.len(),
         begun.elapsed().as_secs_f64()
     );
     if !failed.is_empty() {

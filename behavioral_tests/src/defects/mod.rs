@@ -1,6 +1,6 @@
-//! Seeded defects: small patches that each break one rule, and the tests that must notice. They
-//! show whether tests that always pass are able to fail. Patches are applied to a copy, never to
-//! the sources themselves.
+//! Seeded defects: small patches that each break one rule. They show that the simulator and the
+//! models, which always pass, are able to fail. Patches are applied to a copy, never to the sources
+//! themselves.
 //!
 //! In reading order:
 //! - [`patch`]: a defect as a file in `tools/defects`;
@@ -22,7 +22,6 @@ pub mod trial;
 pub mod verdict;
 pub mod workspace;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -34,8 +33,6 @@ pub use switches;
 
 /// Directory of the patches in the workspace.
 pub const DIRECTORY: &str = "tools/defects";
-/// File in [`DIRECTORY`] that lists the defects that cannot be seeded yet.
-pub const NOT_YET: &str = "not_yet.toml";
 
 /// Reads all defects of the workspace at `root`, sorted by name.
 ///
@@ -65,29 +62,4 @@ pub fn load(root: &Path) -> Result<Vec<Defect>> {
 pub fn named<'a>(defects: &'a [Defect], name: &str) -> Result<&'a Defect> {
     let defect = defects.iter().find(|defect| defect.name == name);
     defect.with_context(|| format!("no defect is called {name}; --list shows all"))
-}
-
-/// Reads the defects that cannot be seeded yet, as the program lacks the feature. Each name has a
-/// reason.
-///
-/// # Errors
-/// If the list cannot be read.
-pub fn not_yet(root: &Path) -> Result<BTreeMap<String, String>> {
-    let path = root.join(DIRECTORY).join(NOT_YET);
-    let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-    parse_not_yet(&text).with_context(|| path.display().to_string())
-}
-
-/// Parses the list of defects that cannot be seeded yet: `name = "reason"`.
-///
-/// # Errors
-/// If a name has no reason, or one of several lines.
-pub fn parse_not_yet(text: &str) -> Result<BTreeMap<String, String>> {
-    let table: toml::Table = text.parse()?;
-    let row = |(name, why): (String, toml::Value)| {
-        let why = why.as_str().map(str::trim).unwrap_or_default().to_owned();
-        ensure!(!why.is_empty() && !why.contains('\n'), "{name}: one line must say why");
-        Ok((name, why))
-    };
-    table.into_iter().map(row).collect()
 }

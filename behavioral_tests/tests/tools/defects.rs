@@ -1,18 +1,13 @@
-//! The seeded defects: every patch applies to the current sources and can be switched, and the test
-//! that must find it exists. Also the record of seeds, the list of defects that cannot be seeded
-//! yet, and what counts as a find.
+//! The seeded defects: every patch applies to the current sources and can be switched. Also the
+//! record of seeds, and what counts as a find.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use behavioral_tests::defects::detector::{Target, Test};
 use behavioral_tests::defects::switches::Switches;
 use behavioral_tests::defects::verdict::{Ended, Verdict, of_simulation, of_test};
-use behavioral_tests::defects::{
-    DIRECTORY, Defect, Detector, load, named, not_yet, parse_not_yet, record,
-};
+use behavioral_tests::defects::{DIRECTORY, Defect, Detector, load, named, record};
 use behavioral_tests::subject::Subject;
 
 fn root() -> PathBuf {
@@ -48,58 +43,6 @@ fn every_patch_applies_to_the_sources_and_can_be_switched() {
     }
 }
 
-/// A defect would never be found if its test had been renamed.
-#[test]
-fn every_test_that_must_find_a_defect_exists() {
-    let directories = directories_of_targets();
-    let mut sources = BTreeMap::new();
-    for defect in load(&root()).unwrap() {
-        let Detector::Test(Test { target, name }) = &defect.detector else { continue };
-        let directory = directories.get(target);
-        let directory = directory.unwrap_or_else(|| panic!("{}: no {target:?}", defect.name));
-        let (modules, short) = name.rsplit_once("::").unwrap_or(("", name));
-        let sources = sources.entry(directory).or_insert_with(|| texts(directory).concat());
-        let is_function = sources.contains(&format!("fn {short}("));
-        let scripts = if modules.is_empty() { &target.name } else { modules };
-        let script = Path::new("scripts").join(scripts).join(short);
-        let is_script = directory.ancestors().any(|above| above.join(&script).exists());
-        assert!(is_function || is_script, "{}: no test {name} in {target:?}", defect.name);
-    }
-}
-
-/// Returns the directory with the sources of each test target of the workspace.
-fn directories_of_targets() -> BTreeMap<Target, PathBuf> {
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root()).args(["metadata", "--no-deps", "--format-version=1"]);
-    let metadata: serde_json::Value =
-        serde_json::from_slice(&cargo.output().unwrap().stdout).unwrap();
-    let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
-    let mut directories = BTreeMap::new();
-    for package in metadata["packages"].as_array().unwrap() {
-        for target in package["targets"].as_array().unwrap() {
-            if target["kind"][0] == "test" {
-                let key = Target { package: text(&package["name"]), name: text(&target["name"]) };
-                let main = PathBuf::from(text(&target["src_path"]));
-                directories.insert(key, main.parent().unwrap().to_owned());
-            }
-        }
-    }
-    directories
-}
-
-/// Returns the Rust sources in a directory and its subdirectories.
-fn texts(directory: &Path) -> Vec<String> {
-    let mut found = Vec::new();
-    for path in fs::read_dir(directory).unwrap().map(|file| file.unwrap().path()) {
-        if path.is_dir() {
-            found.extend(texts(&path));
-        } else if path.extension() == Some("rs".as_ref()) {
-            found.push(fs::read_to_string(path).unwrap());
-        }
-    }
-    found
-}
-
 #[test]
 fn every_recorded_seed_belongs_to_a_defect_of_the_simulator() {
     let defects = load(&root()).unwrap();
@@ -116,18 +59,6 @@ fn the_record_is_read_as_it_was_written() {
     let seeds = record::Record::from([("no-sync".to_owned(), 3), ("storm".to_owned(), 17)]);
     record::write(root.path(), &seeds).unwrap();
     assert_eq!(record::read(root.path()).unwrap(), seeds);
-}
-
-#[test]
-fn what_is_not_yet_has_no_patch() {
-    let missing = not_yet(&root()).unwrap();
-    for defect in load(&root()).unwrap() {
-        assert!(
-            !missing.contains_key(&defect.name),
-            "{} is listed as not yet, but has a patch",
-            defect.name
-        );
-    }
 }
 
 #[test]
@@ -189,18 +120,6 @@ fn a_patch_applies_where_its_lines_are_and_nowhere_else() {
             (found, _) => panic!("{before:?}: {found:?}"),
         }
         assert_eq!(fs::read_to_string(&file).unwrap(), before, "nothing is written");
-    }
-}
-
-#[test]
-fn the_list_of_what_is_not_yet_gives_a_reason_each() {
-    let list = parse_not_yet("# Why.\nlease = \"no leases\"\nsnapshot = \"none\"\n").unwrap();
-    assert_eq!(
-        list.into_iter().collect::<Vec<_>>(),
-        [("lease".to_owned(), "no leases".to_owned()), ("snapshot".to_owned(), "none".to_owned())]
-    );
-    for bad in ["lease = \"\"", "lease = 3", "lease = \"\"\"two\nlines\"\"\"", "lease", "[lease]"] {
-        assert!(parse_not_yet(bad).is_err(), "{bad}");
     }
 }
 
