@@ -1,4 +1,4 @@
-//! Existing Redis clients against real nodes. The environment variable `RAFT_CLIENTS` names the
+//! Existing Redis clients against real nodes. The environment variable `TEST_CLIENTS` names the
 //! directory where they are installed: a Python environment with redis-py in `venv`, and the
 //! packages from npm in `node`.
 
@@ -19,7 +19,7 @@ use crate::common::{Ports, Process};
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../behavioral_tests/processes/clients");
 
 fn installed() -> PathBuf {
-    std::env::var_os("RAFT_CLIENTS").expect("RAFT_CLIENTS names the clients' folder").into()
+    std::env::var_os("TEST_CLIENTS").expect("TEST_CLIENTS names the clients' folder").into()
 }
 
 fn python(script: &str) -> Command {
@@ -57,7 +57,7 @@ fn redis_cli(port: &str, words: &[&str]) -> String {
 }
 
 #[test]
-#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+#[ignore = "needs redis-cli, redis-py and node-redis"]
 fn redis_cli_finds_the_hot_key_at_any_node() {
     let (cluster, ports) = cluster();
     redis_cli(&ports[0], &["mset", "a", "1", "hot", "1", "z", "1"]);
@@ -71,7 +71,7 @@ fn redis_cli_finds_the_hot_key_at_any_node() {
 }
 
 #[test]
-#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+#[ignore = "needs redis-cli, redis-py and node-redis"]
 fn redis_cli_reads_through_any_node_what_it_just_wrote_through_another() {
     let (_cluster, ports) = cluster();
     for writer in &ports {
@@ -85,7 +85,7 @@ fn redis_cli_reads_through_any_node_what_it_just_wrote_through_another() {
 }
 
 #[test]
-#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+#[ignore = "needs redis-cli, redis-py and node-redis"]
 fn redis_py_works_with_its_defaults_and_with_each_protocol() {
     let (_cluster, ports) = cluster();
     let (_, warnings) = succeed(python("redis_py.py").args(ports));
@@ -93,7 +93,7 @@ fn redis_py_works_with_its_defaults_and_with_each_protocol() {
 }
 
 #[test]
-#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+#[ignore = "needs redis-cli, redis-py and node-redis"]
 fn node_redis_works_with_its_defaults_and_with_each_protocol() {
     let (_cluster, ports) = cluster();
     let (_, warnings) = succeed(node("node_redis.cjs").args(ports));
@@ -101,7 +101,7 @@ fn node_redis_works_with_its_defaults_and_with_each_protocol() {
 }
 
 #[test]
-#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+#[ignore = "needs redis-cli, redis-py and node-redis"]
 fn redis_benchmark_runs_without_a_warning() {
     let (_cluster, ports) = cluster();
     let mut command = Command::new("redis-benchmark");
@@ -148,20 +148,20 @@ fn goes_on(mode: &'static str, offset: u16, client: &mut Command) {
 }
 
 #[test]
-#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+#[ignore = "needs redis-cli, redis-py and node-redis"]
 fn clients_of_redis_sentinel_find_the_next_leader() {
     goes_on("plain", 20_000, &mut python("sentinel_redis_py.py"));
     goes_on("plain", 20_000, &mut node("sentinel_node_redis.cjs"));
 }
 
 #[test]
-#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+#[ignore = "needs redis-cli, redis-py and node-redis"]
 fn a_client_of_redis_cluster_finds_the_next_leader() {
     goes_on("cluster", 0, &mut python("cluster_redis_py.py"));
 }
 
 #[test]
-#[ignore = "needs Socket.IO, ioredis and node-redis; .ci/run installs them"]
+#[ignore = "needs Socket.IO, ioredis and node-redis"]
 fn socket_io_finds_all_sockets_after_a_change_of_the_leader() {
     let mut cluster = Cluster::start_new(3, &[("RAFT_CLIENT_MODE", "cluster")]);
     let port = |node| cluster.address(node).rsplit_once(':').expect("HOST:PORT").1.to_owned();
@@ -253,7 +253,7 @@ fn request(requests: &mut impl BufRead) -> io::Result<Vec<String>> {
 }
 
 #[test]
-#[ignore = "needs redis-cli, redis-py and node-redis; .ci/run installs them"]
+#[ignore = "needs redis-cli, redis-py and node-redis"]
 fn clients_send_a_count_again_as_readme_says() {
     let dying = Dying::start();
     assert!(dying.receives(&mut python("resend_redis_py.py"), "defaults") > 1);
@@ -263,7 +263,7 @@ fn clients_send_a_count_again_as_readme_says() {
 }
 
 #[test]
-#[ignore = "needs promtool; .ci/run installs it"]
+#[ignore = "needs promtool"]
 fn prometheus_finds_no_fault_in_the_metrics() {
     let (cluster, http) = monitored(3);
     let file = tempfile::NamedTempFile::new().expect("a file");
@@ -277,7 +277,7 @@ fn prometheus_finds_no_fault_in_the_metrics() {
 }
 
 #[test]
-#[ignore = "needs prometheus-redis-exporter; .ci/run installs it"]
+#[ignore = "needs prometheus-redis-exporter"]
 fn the_exporter_for_redis_reads_every_node() {
     let (cluster, _) = cluster();
     for node in cluster.all() {

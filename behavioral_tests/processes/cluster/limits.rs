@@ -176,7 +176,7 @@ fn clients_that_leave_their_replies_unread_are_disconnected_when_buffers_are_ful
 
 /// `TEST_SECONDS=600 TEST_SEED=2` in the environment make it longer, and another.
 #[test]
-#[ignore = "takes half a minute"]
+#[ignore = "slow"]
 fn small_nodes_live_through_requests_at_the_borders_and_restarts() {
     let number = |name, usual| env::var(name).map_or(usual, |text| text.parse().unwrap());
     let (mut cluster, directory) = capped();

@@ -287,7 +287,7 @@ fn a_node_that_is_killed_while_it_receives_a_snapshot_converges() {
 }
 
 #[test]
-#[ignore = "takes a minute"]
+#[ignore = "slow"]
 fn a_node_that_is_killed_twenty_times_while_it_receives_a_snapshot_converges() {
     kill_while_receiving(20);
 }

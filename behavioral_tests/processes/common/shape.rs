@@ -1,6 +1,6 @@
 //! The shape of the clusters that tests start, which `$TEST_SHAPE` chooses for the whole process.
 //!
-//! A test asks for a number of nodes, and the helpers that start them apply the shape. `.ci/shapes.py`
+//! A test asks for a number of nodes, and the helpers that start them apply the shape. `.ci/run shapes`
 //! runs every test on every shape, except for those that `../shapes.toml` lists with a reason.
 
 mod secure;
@@ -75,8 +75,6 @@ impl Shape {
                 None
             }
         };
-        // `.ci/shapes.py` counts a test for a shape only if it has printed this line.
-        println!("a cluster runs in the shape {}", format!("{self:?}").to_lowercase());
         Additions { _standbys: standbys }
     }
 }

@@ -52,7 +52,7 @@ pub fn arrives(cluster: &Cluster, database: &str, key: &str, value: &str) {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn copy_and_stream_arrive_and_an_ended_link_is_never_flushed() {
     for diskless in ["yes", "no"] {
         let redis = Redis::start(&["--repl-diskless-sync", diskless]);
@@ -83,7 +83,7 @@ fn copy_and_stream_arrive_and_an_ended_link_is_never_flushed() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn it_goes_on_in_its_database_and_copies_again_only_if_it_must() {
     let (redis, cluster) = (Redis::start(&[]), Cluster::start_new(1, &[]));
     let mut follower = caught_up(&mut follow(&redis.url(), &cluster));
@@ -107,7 +107,7 @@ fn it_goes_on_in_its_database_and_copies_again_only_if_it_must() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn every_node_tells_when_the_link_was_last_fed() {
     let mut redis = Redis::start(&["--repl-ping-replica-period", "3600"]);
     let (mut cluster, http) = monitored(3);
@@ -133,7 +133,7 @@ fn every_node_tells_when_the_link_was_last_fed() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn only_what_is_committed_is_acknowledged() {
     let (redis, mut cluster) = (Redis::start(&[]), Cluster::start_new(1, &[]));
     let mut follower = caught_up(&mut follow(&redis.url(), &cluster));
@@ -146,7 +146,7 @@ fn only_what_is_committed_is_acknowledged() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn it_follows_a_replica_and_goes_on_through_the_fail_overs_of_the_old_servers() {
     let (first, cluster) = (Redis::start(&[]), Cluster::start_new(1, &[]));
     let second = Redis::start(&["--replicaof", "127.0.0.1", &first.port().to_string()]);
@@ -168,7 +168,7 @@ fn it_follows_a_replica_and_goes_on_through_the_fail_overs_of_the_old_servers() 
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn a_master_that_comes_back_empty_does_not_empty_the_cluster() {
     let (mut redis, cluster) = (Redis::start(&[]), Cluster::start_new(1, &[]));
     send(&redis, "debug populate 10");
@@ -185,7 +185,7 @@ fn a_master_that_comes_back_empty_does_not_empty_the_cluster() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn a_second_follower_takes_over_and_nothing_counts_twice() {
     let (redis, cluster) = (Redis::start(&[]), Cluster::start_new(1, &[]));
     let mut first = caught_up(&mut follow(&redis.url(), &cluster));
@@ -200,7 +200,7 @@ fn a_second_follower_takes_over_and_nothing_counts_twice() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn the_old_server_has_its_own_tls_user_and_password() {
     let (authority, ports) = (CertificateAuthority::default(), Ports::claim(1).unwrap());
     let files = [authority.file(), authority.issue(&["127.0.0.1"], 4000)];
@@ -242,7 +242,7 @@ fn the_old_server_has_its_own_tls_user_and_password() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn servers_that_cannot_be_followed_leave_the_cluster_as_it_is() {
     let cluster = Cluster::start_new(1, &[]);
     for (settings, why) in [
@@ -256,7 +256,7 @@ fn servers_that_cannot_be_followed_leave_the_cluster_as_it_is() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn a_terminal_shows_the_state_in_one_line() {
     let (redis, cluster) =
         (Redis::start(&["--rdb-key-save-delay", "500"]), Cluster::start_new(1, &[]));

@@ -170,7 +170,7 @@ fn await_level(redis: &Redis, follower: &mut Process) {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn both_sides_are_equal_after_faults_and_the_switch() {
     follow_under_faults("");
 }
@@ -179,7 +179,7 @@ mod newer {
     use crate::moving::redis::NEWER;
 
     #[test]
-    #[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+    #[ignore = "needs $NEWER_SERVERS"]
     fn both_sides_are_equal_with_any_server() {
         NEWER.into_iter().for_each(super::follow_under_faults);
     }

@@ -19,7 +19,7 @@ mod newer {
     }
 
     #[test]
-    #[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+    #[ignore = "needs $NEWER_SERVERS"]
     fn each_server_loads_its_own_format_and_later_ones_load_the_usual() {
         for server in NEWER {
             files::goes_out_equal(server, target(server));
@@ -30,7 +30,7 @@ mod newer {
     }
 
     #[test]
-    #[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+    #[ignore = "needs $NEWER_SERVERS"]
     fn each_server_stays_equal_as_a_replica() {
         for (server, seed) in NEWER.into_iter().zip(2..) {
             replicas::stays_equal(server, target(server), seed);

@@ -343,7 +343,7 @@ fn the_times_to_live_of_fields_go_on_after_either_kind_of_backup() {
 
 /// Sends the dump as people do, and compares what a Redis makes of it.
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn redis_cli_sends_a_backup_to_a_cluster_and_to_redis() {
     let (cluster, directory, _) = small();
     let long = "long value ".repeat(50_000);

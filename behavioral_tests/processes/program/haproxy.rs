@@ -21,7 +21,7 @@ fn recipe() -> String {
 }
 
 #[test]
-#[ignore = "needs haproxy; .ci/run installs it"]
+#[ignore = "needs haproxy"]
 fn clients_outlast_a_node_behind_haproxy_with_tls() {
     let (authority, ports) = (CertificateAuthority::default(), Ports::claim(2).unwrap());
     let mut cluster = encryption::bootstrap(3, &authority);

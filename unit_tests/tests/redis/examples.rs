@@ -55,7 +55,7 @@ const DIFFERENT: [&str; 8] = [
 ];
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn each_example_is_answered_as_by_redis() {
     let (mut redis, mut names) =
         (Redis::start(), Vec::from_iter(rows::runnable().map(|row| row.name)));

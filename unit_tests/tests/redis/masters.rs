@@ -189,7 +189,7 @@ pub fn follow(mut redis: Redis, version: Version) {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn the_stream_of_redis_gives_its_data() {
     follow(Redis::start(), Version::Of7);
 }

@@ -1,5 +1,5 @@
 //! Compares what came after Redis 7.0 with servers that have it: Redis 7.4, the newest Redis and
-//! the newest Valkey. `.ci/run newer` installs them and runs this.
+//! the newest Valkey. `.ci/run remaining_tests` installs them and runs this.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +68,7 @@ const CHOICES: &[(&str, &str)] = &[
 ];
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn the_stream_of_each_master_gives_its_data() {
     masters::follow(Redis::newer(REDIS_6_2), Version::Of6);
     for program in [REDIS_7_4, REDIS, VALKEY] {
@@ -77,7 +77,7 @@ fn the_stream_of_each_master_gives_its_data() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn fields_and_comparisons_are_those_of_the_newest_redis() {
     for forms in [[FIELDS, FIELDS_OF_REDIS], [STRINGS, STRINGS_OF_REDIS]] {
         forms::compare_with(Redis::newer(REDIS), &forms.join("; "), CHOICES);
@@ -85,7 +85,7 @@ fn fields_and_comparisons_are_those_of_the_newest_redis() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn fields_and_comparisons_are_those_of_the_newest_valkey() {
     for forms in [FIELDS, &format!("{STRINGS}; delifeq K V; hset x a 1")] {
         forms::compare_with(Redis::newer(VALKEY), forms, CHOICES);
@@ -93,7 +93,7 @@ fn fields_and_comparisons_are_those_of_the_newest_valkey() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn streams_and_pops_are_those_of_redis_7_4() {
     use random_streams::{CHOICES, GROUPS, POPS, SINCE_7_0, STREAMS};
     forms::compare_with(Redis::newer(REDIS_7_4), &[STREAMS, GROUPS, SINCE_7_0].join("; "), CHOICES);
@@ -103,7 +103,7 @@ fn streams_and_pops_are_those_of_redis_7_4() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn deletions_from_streams_are_those_of_the_newest_redis() {
     let forms = "hello P; del K; set x V; xadd K NEW f V; xadd K NEW f V; xadd K NEW f V; \
         xadd K R CUT NEW f V; xgroup create K G 0; xgroup destroy K h; xack K G I I; xpending K G; \
@@ -115,7 +115,7 @@ fn deletions_from_streams_are_those_of_the_newest_redis() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn bounded_counters_and_scores_are_those_of_the_newest_redis() {
     let forms = "hello P; del K; get K; pexpiretime K; set K V; hset x a 1; increx K; increx K BY; \
         increx K BY O O O; increx K O O O O; zadd z FRACTION F; zadd z SCORE F; zincrby z FRACTION F; \
@@ -136,7 +136,7 @@ fn bounded_counters_and_scores_are_those_of_the_newest_redis() {
 /// Idle times differ between two servers, so a script leaves them out. It sorts the claimed entries,
 /// since only Redis knows the order of the deliveries within a millisecond.
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn releases_and_claims_are_those_of_the_newest_redis() {
     let claim = "local\tr=redis.pcall(unpack(ARGV))if(not\tr)or(r.err)then\treturn(r)end\t\
         local\tall=r[1][2]for\t_,e\tin\tipairs(all)do\te[3]=e[3]and\t0\tend\t\
@@ -159,7 +159,7 @@ fn releases_and_claims_are_those_of_the_newest_redis() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn the_options_of_valkey_are_answered_alike() {
     let forms = "hello P; set a text; hset x a 1; zadd z FRACTION F; zscan z 0 noscores; zscan z 0; \
         zscan z 0 match a noscores; hscan x 0 noscores; scan 0 noscores; bitcount a N; bitcount x 1; \
@@ -168,7 +168,7 @@ fn the_options_of_valkey_are_answered_alike() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn trims_that_heed_groups_end_in_the_same_block() {
     let script = "redis.call('del', 'x') for i = 1, 350 do redis.call('xadd', 'x', i, 'f', 1) end
         redis.call('xgroup', 'create', 'x', 'g', 0)
@@ -191,7 +191,7 @@ fn trims_that_heed_groups_end_in_the_same_block() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn scripts_pass_numbers_as_in_the_newest_servers() {
     let script = "local all = {}
         math.randomseed(ARGV[1])
@@ -227,7 +227,7 @@ fn compare(program: &str, requests: &[Vec<u8>]) {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn each_row_that_is_not_as_in_redis_7_0_is_as_in_a_newer_server() {
     let mut left = BTreeSet::from_iter(
         rows::runnable().filter(|row| !row.is_link_command()).map(|row| row.name),
@@ -249,7 +249,7 @@ fn each_row_that_is_not_as_in_redis_7_0_is_as_in_a_newer_server() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn keys_move_here_from_newer_servers_and_back_to_redis() {
     let data = format!(
         "hset small a 1 b 2 c x \n hpexpireat small 4000000000001 fields 1 a \n \
@@ -296,7 +296,7 @@ fn keys_move_here_from_newer_servers_and_back_to_redis() {
 }
 
 #[test]
-#[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
+#[ignore = "needs $NEWER_SERVERS"]
 fn the_newest_redis_tells_the_same_events() {
     let mut redis = Redis::newer(REDIS);
     notifications::tell_of_newer_commands([redis.connect(), redis.connect()]);

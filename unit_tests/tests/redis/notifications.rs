@@ -63,7 +63,7 @@ const EDGES: &str = "lpop m; rpop l 9; ltrim l 1 0; lrem l 0 2; lrem l 0 77; lmo
     eval redis.call('set','a',1)redis.call('publish','between',1)redis.call('lpop','m') 0";
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn events_have_the_names_and_the_order_of_redis() {
     let (mut redis, server, mut random) = (Redis::start(), open(|_| {}), Random(1));
     let mut theirs = Pair::new([redis.connect(), redis.connect()], "KEAn");

@@ -341,7 +341,7 @@ const SCRIPT: &str = "
     _ a";
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn each_command_is_answered_as_by_redis() {
     let mut redis = Redis::start();
     let ours = open(|_| {});
@@ -455,7 +455,7 @@ fn some_request(random: &mut Random) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn random_commands_are_answered_as_by_redis() {
     let mut redis = Redis::start();
     let ours = open(|_| {});
@@ -473,7 +473,7 @@ fn random_commands_are_answered_as_by_redis() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn random_patterns_match_as_in_redis() {
     let mut redis = Redis::start();
     let ours = open(|_| {});
@@ -495,7 +495,7 @@ fn random_patterns_match_as_in_redis() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn what_breaks_the_protocol_is_answered_as_by_redis() {
     let mut redis = Redis::start();
     let ours = open(|_| {});

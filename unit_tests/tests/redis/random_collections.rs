@@ -82,7 +82,7 @@ pub const CHOICES: &[(&str, &str)] = &[
 ];
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn replies_are_those_of_redis() {
     forms::compare_with_old_scores(&ALL.join("; "), CHOICES);
 }

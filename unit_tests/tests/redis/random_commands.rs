@@ -268,7 +268,7 @@ fn replies_agree_within_their_slack() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn long_random_sequences_are_answered_as_by_redis() {
     let mut redis = Redis::start();
     let ours = open(|_| {});

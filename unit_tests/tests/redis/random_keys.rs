@@ -45,13 +45,13 @@ pub const CHOICES: [(&str, &str); 14] = [
 ];
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn replies_are_those_of_redis() {
     forms::compare(FORMS, &CHOICES);
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn keys_move_from_redis_and_back_by_dump_and_restore() {
     // Up to this level, scores are printed with 17 digits, as in Redis 7.0.
     let (mut redis, server) = (Redis::start(), open_at(Level::TWELFTH, |_| {}));

@@ -47,14 +47,14 @@ pub const CHOICES: &[(&str, &str)] = &[
 ];
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn replies_about_streams_are_those_of_redis() {
     // Later versions have other words for the last error.
     forms::compare(&[STREAMS, GROUPS, "xread streams K K I"].join("; "), CHOICES);
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn replies_of_blocking_pops_are_those_of_redis() {
     forms::compare(&format!("{POPS}; rpush l MANY; set x V"), CHOICES);
 }

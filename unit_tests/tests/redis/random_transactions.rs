@@ -207,7 +207,7 @@ const ENDS: [&str; 6] = [
 ];
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn the_words_are_answered_as_by_redis() {
     let mut redis = Redis::start();
     let ours = open(|_| {});
@@ -221,7 +221,7 @@ fn the_words_are_answered_as_by_redis() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn what_changes_a_watched_key_is_what_redis_says() {
     let mut redis = Redis::start();
     let ours = open(|_| {});
@@ -258,7 +258,7 @@ fn some_other(random: &mut Random) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn random_transactions_over_two_connections_are_answered_as_by_redis() {
     let mut redis = Redis::start();
     let ours = open(|_| {});

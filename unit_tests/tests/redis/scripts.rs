@@ -82,7 +82,7 @@ fn compare_at(level: Level, protocol: u8, requests: &[Vec<u8>]) {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn scripts_and_functions_reply_as_in_redis() {
     let mut requests = Vec::new();
     for script in SCRIPTS.lines() {
@@ -103,7 +103,7 @@ fn scripts_and_functions_reply_as_in_redis() {
 
 /// `newer.rs` has those of level 12.
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn at_level_11_scripts_pass_numbers_as_in_redis_7_0() {
     let script = "local t = {0.1, 1e15, 1e17, 2^53, -1e-5, 1/3, 1e100, 123456.5, 1/0}
         for i, n in ipairs(t) do t[i] = redis.call('echo', n) end return t";
@@ -111,7 +111,7 @@ fn at_level_11_scripts_pass_numbers_as_in_redis_7_0() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn random_patterns_and_json_are_read_as_in_redis() {
     let script = "local s, p, all = ARGV[1], ARGV[2], {}
         pcall(function() for a, b in s:gmatch(p) do all[#all + 1] = {a, b} end end)
@@ -133,7 +133,7 @@ fn random_patterns_and_json_are_read_as_in_redis() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn libraries_move_from_redis_and_back() {
     let (mut redis, server) = (Redis::start(), open(|_| {}));
     let (mut theirs, mut ours) = (redis.connect(), server.connect());

@@ -88,7 +88,7 @@ fn each_mode_tells_of_the_keys_that_it_tracks() {
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn redis_tells_the_same() {
     let mut redis = Redis::start();
     talk([(); 3].map(|()| redis.connect()));

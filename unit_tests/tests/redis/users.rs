@@ -549,7 +549,7 @@ fn names<S: Read + Write>(client: &mut Client<S>, request: &str) -> Vec<String> 
 }
 
 #[test]
-#[ignore = "needs redis-server; .ci/run installs it and runs this"]
+#[ignore = "needs redis-server"]
 fn replies_and_categories_are_those_of_redis() {
     let (server, mut redis) = (open(|_| {}), Redis::start());
     let (mut ours, mut theirs) = (server.connect(), redis.connect());

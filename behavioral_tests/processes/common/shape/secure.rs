@@ -50,7 +50,7 @@ pub fn node_variables(name: &str) -> Variables {
     });
     let test = thread::current().id();
     let (owner, _) = OWNER.get_or_init(|| (test, trusted.clone()));
-    assert_eq!(*owner, test, "each test in this shape needs its own process; use .ci/shapes.py");
+    assert_eq!(*owner, test, "each test in this shape needs its own process; use cargo nextest");
     vec![
         ("RAFT_TLS_CLIENTS", "required".into()),
         ("RAFT_TLS_PEERS", "required".into()),
