@@ -1,4 +1,4 @@
-# Functions for the checks in .ci/gate and .ci/slow.
+# Functions for the checks in .ci/checks.
 
 # Prints the CPU time in seconds of the commands that this shell has waited for.
 cpu_seconds() { awk -v ticks="$(getconf CLK_TCK)" '{ print int(($16 + $17) / ticks) }' "/proc/$$/stat"; }
@@ -19,28 +19,44 @@ fail() {
     exit 1
 }
 
-# Builds the tests and the programs in target/debug.
+is_night() { [ -n "${NIGHT_SEED:-}" ]; }
+
+# size USUAL NIGHT: prints the size of a run, which is larger at night.
+size() { if is_night; then echo "$2"; else echo "$1"; fi; }
+
+# Each night has seeds of its own.
+first_seed() { echo "${NIGHT_SEED:-1}"; }
+
+# Prints a range of this many seeds.
+seeds() { echo "$(first_seed)..$(($(first_seed) + $1))"; }
+
+# Builds the tests and the programs in target/debug. Arguments go to Cargo.
 build() {
     step "build"
-    cargo test --locked --no-run
+    cargo test --locked --no-run "$@"
 }
 
-# ignored_tests CARGO_ARGUMENT...: prints "NAME REASON" for each ignored test. libtest shows a reason only when it skips the test.
-ignored_tests() {
-    cargo test "$@" -- --ignored --list | sed -n 's/: test$//p' | xargs -r cargo test "$@" -- --exact |
-        sed -n 's/^test \([^ ]*\) .*\.\.\. ignored,\?/\1/p'
+# With the arguments of tools/benches/instructions.py, so that the check `instructions` uses the same build.
+build_optimized_program() {
+    step "optimized build of the program"
+    cargo build --locked --profile optimized -p raft -p raft-servers --features rustix/use-libc --bin raft
 }
 
-# run_ignored CARGO_COMMAND...: runs the tests in the lines of `ignored_tests` that it reads.
-# Tests of `raft bench` run after the others, which would time out while they saturate the cores and the disk.
-run_ignored() {
-    local name tests=() benchmarks=()
-    while read -r name _; do
-        if [[ $name = program::bench::* ]]; then benchmarks+=("$name"); else tests+=("$name"); fi
-    done
-    [ ${#tests[@]} -gt 0 ] || fail "found no tests to run"
-    "$@" --no-fail-fast -- --ignored --exact "${tests[@]}"
-    [ ${#benchmarks[@]} -eq 0 ] || "$@" --no-fail-fast -- --ignored --exact "${benchmarks[@]}"
+build_optimized_checkers() {
+    step "optimized build of the simulator and the models"
+    cargo build --locked --profile optimized -p behavioral_tests -p models --no-default-features --bin simulate --bin explore
+}
+
+install_nextest() {
+    command -v cargo-nextest >/dev/null && return
+    conda tools/nextest cargo-nextest=0.9.132
+    PATH=$PWD/target/tools/nextest/bin:$PATH
+}
+
+# Runs tests as .config/nextest.toml says.
+nextest() {
+    install_nextest
+    cargo nextest run --locked "$@"
 }
 
 as_root() {
@@ -106,27 +122,23 @@ lint_python() {
 
 newest_release() { echo 0c02839d; }
 
-build_version() {
-    local source=target/released/source
-    step "build of the released version $1"
-    git cat-file -e "$1^{commit}" 2>/dev/null ||
-        fail "commit $1 is not in this clone. If the clone is shallow, run: git fetch --unshallow"
-    rm -rf "$source"
-    mkdir -p "$source" "target/released/$1"
-    # With the commit's own timestamps, Cargo would reuse what it has built of another version.
-    git archive "$1" | tar -x --touch -C "$source"
-    (cd "$source" && cargo build --locked --bin raft --target-dir ../build)
-    mv target/released/build/debug/raft "target/released/$1/raft"
-}
-
-# Sets $released to the directory with the programs of these versions. The maintainers keep them next
-# to the clone, with further checks.
-find_released() {
-    local version
-    released=$PWD/../shared/released
-    [ ! -x "$released/check" ] || return 0
-    released=$PWD/target/released
-    for version in "$@"; do
-        [ -x "$released/$version/raft" ] || build_version "$version"
-    done
+# Prints the path of the newest release's program. The maintainers keep it next to the clone; others build it once.
+released_program() {
+    local version source=target/released/source
+    version=$(newest_release)
+    if [ -x "../shared/released/$version/raft" ]; then
+        realpath "../shared/released/$version/raft"
+        return
+    fi
+    if [ ! -x "target/released/$version/raft" ]; then
+        git cat-file -e "$version^{commit}" 2>/dev/null ||
+            fail "commit $version is not in this clone. If the clone is shallow, run: git fetch --unshallow"
+        rm -rf "$source"
+        mkdir -p "$source" "target/released/$version"
+        # With the commit's own timestamps, Cargo would reuse what it has built of another version.
+        git archive "$version" | tar -x --touch -C "$source"
+        env -C "$source" cargo build --locked --bin raft --target-dir ../build
+        mv target/released/build/debug/raft "target/released/$version/raft"
+    fi
+    realpath "target/released/$version/raft"
 }

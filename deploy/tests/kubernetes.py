@@ -196,7 +196,7 @@ class Chart(ControlPlane, Containers):
         run("kubectl", "create", "job", job, "--from=cronjob/raft-backup")
         until("the job is done", lambda: self.fetch("job", job)["status"].get("succeeded"))
 
-    def test_the_life_of_a_release_since_0_2_0(self) -> None:
+    def test_the_life_of_a_release_since_the_previous_version(self) -> None:
         self.start_cluster()
         run("helm", "lint", "--strict", CHART)
         others = "spread=preferred,filesSecret=f,existingSecret=e,storage.class=c,settings.RAFT_PRIORITY=3"
@@ -204,11 +204,13 @@ class Chart(ControlPlane, Containers):
         rendered = run("helm", "template", "other", CHART, "--set", others)
         run("kubectl", "apply", "--dry-run=server", "--warnings-as-errors", "-f", "-", input=rendered)
 
-        run(*self.podman, "load", "--input", RELEASED / "raft-0.5.0-image.tar")
-        run(*self.podman, "tag", "localhost/raft:0.5.0", "registry.example/raft:0.5.0")
-        self.shell(INSTALL.splitlines()[0].replace(f"{CHART.name} --wait", f"{RELEASED}/raft-0.5.0.tgz"))
+        (old_chart,) = RELEASED.glob("raft-*.tgz")
+        old = old_chart.stem.removeprefix("raft-")
+        run(*self.podman, "load", "--input", RELEASED / f"raft-{old}-image.tar")
+        run(*self.podman, "tag", f"localhost/raft:{old}", f"registry.example/raft:{old}")
+        self.shell(INSTALL.splitlines()[0].replace(f"{CHART.name} --wait", str(old_chart)))
         self.await_voters(3)
-        self.assertIn("0.5.0", self.shell("kubectl exec raft-0 -- raft --version"))
+        self.assertIn(old, self.shell("kubectl exec raft-0 -- raft --version"))
         password = self.secret("raft", "password")
         check = self.write(lambda: sorted(self.nodes()), password)
         run("kubectl", "rollout", "status", "statefulset/raft")

@@ -36,9 +36,9 @@ TUNABLES = ":".join(f"glibc.cpu.x86_rep_{name}_threshold={1 << 30}" for name in 
 
 def build() -> str:
     """With `use-libc`, the nodes read their clocks through the C library, where lockstep.c replaces them."""
-    words = "cargo build --locked --profile counts -p raft -p raft-servers --features rustix/use-libc --bin raft"
+    words = "cargo build --locked --profile optimized -p raft -p raft-servers --features rustix/use-libc --bin raft"
     subprocess.run(words.split(), cwd=HERE, check=True)
-    return str(HERE.parents[1] / "target/counts/raft")
+    return str(HERE.parents[1] / "target/optimized/raft")
 
 
 def is_idle(pid: int) -> bool:

@@ -1,5 +1,4 @@
-released=
-find_released 09bffddc
+released=$(released_program)
 build
 
 step "the packages, the image and the chart, as the manual uses them"
@@ -8,4 +7,5 @@ debian debhelper lintian debootstrap systemd-container buildah podman runc busyb
 conda deploy/tools kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd seaweedfs=4.18 \
     rclone=1.73.3 docker-compose=5.5.1
 lint_python deploy/tests
-PATH=$PATH:$PWD/target/deploy/tools/bin as_root env "RELEASED_RAFT=$released/09bffddc/raft" deploy/test target/debug/raft
+PATH=$PATH:$PWD/target/deploy/tools/bin as_root env "RELEASED_RAFT=$released" "RELEASED_COMMIT=$(newest_release)" \
+    deploy/test target/debug/raft

@@ -1,0 +1,4 @@
+build_optimized_checkers
+
+step "model checking"
+target/optimized/explore
