@@ -60,7 +60,7 @@
 //!
 //! There are no settings for snapshots. Replaced data directories and witnesses need longer paths,
 //! and have models with larger steps: [`directories`] and [`witnesses`]. [`takeovers`] explores
-//! the decisions of a forced takeover instead of the rules.
+//! the decisions of a forced takeover instead of the rules. [`scenario`] explores all three.
 
 pub mod action;
 mod checks;
@@ -73,6 +73,7 @@ mod prelude;
 mod quiet;
 mod quorums;
 mod requests;
+pub mod scenario;
 pub mod script;
 pub mod settings;
 mod stage;

@@ -1,6 +1,6 @@
 //! A model of forced takeovers over the production decisions: those of the command
 //! (`Command::next`) and those of the nodes (`Marks`). Every order of its actions is explored,
-//! within the bounds of a [`Scenario`].
+//! within the bounds of a scenario.
 //!
 //! - *Hosts:* the voter `a`, which stands for the first site, and the standbys `d`, `e` and `f`.
 //! - *A scenario* is a list of events, such as crashes and commands. They happen in their order, but
@@ -20,60 +20,10 @@ mod operator;
 mod scenarios;
 mod world;
 
-use stateright::{Checker, HasDiscoveries, Model, Property};
+use self::scenarios::SCENARIOS;
+use self::world::World;
+use crate::scenario::Exploration;
 
-pub use self::scenarios::{SCENARIOS, Scenario};
-use self::world::{Action, World};
-
-const SAFE: &str = "no rule is broken";
-const COMPLETED: &str = "the end of the scenario, after a successor has served if one should";
-
-impl Scenario {
-    /// Explores all states within the bounds. Returns their number.
-    ///
-    /// # Errors
-    /// The path to a broken rule; or that no path has both a takeover and all events.
-    pub fn explore(&'static self, threads: usize) -> Result<usize, String> {
-        let builder = Explorer(self).checker().threads(threads);
-        let checker = builder.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-        if let Some(path) = checker.discovery(SAFE) {
-            let broken = path.last_state().broken.clone().unwrap_or_default();
-            return Err(format!("{broken} after {:?}", path.into_actions()));
-        }
-        checker.discovery(COMPLETED).ok_or(format!("never met: {COMPLETED}"))?;
-        Ok(checker.unique_state_count())
-    }
-}
-
-struct Explorer(&'static Scenario);
-
-impl Model for Explorer {
-    type State = World;
-    type Action = Action;
-
-    fn init_states(&self) -> Vec<World> {
-        vec![World::new(self.0)]
-    }
-
-    fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        if world.broken.is_none() {
-            actions.extend(world.own_actions());
-            actions
-                .extend(self.0.events.get(world.past).into_iter().flat_map(|it| world.ways(*it)));
-        }
-    }
-
-    fn next_state(&self, world: &World, action: Action) -> Option<World> {
-        world.after(action)
-    }
-
-    fn properties(&self) -> Vec<Property<Explorer>> {
-        vec![
-            Property::always(SAFE, |_, world: &World| world.broken.is_none()),
-            Property::sometimes(COMPLETED, |model: &Explorer, world: &World| {
-                let is_replaced = world.established.len() > 1;
-                world.past == model.0.events.len() && (is_replaced || model.0.expects_refusal())
-            }),
-        ]
-    }
+pub(crate) fn explorations() -> impl Iterator<Item = Exploration> {
+    SCENARIOS.iter().map(|it| Exploration::of::<World>(it.name, it.about, it))
 }

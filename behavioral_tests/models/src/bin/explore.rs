@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use models::directories::{SCENARIOS, Scenario};
-use models::{Explored, Limits, RULES, SETTINGS, Setting, takeovers, witnesses};
+use models::scenario::Exploration;
+use models::{Explored, Limits, RULES, SETTINGS, Setting};
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
@@ -41,19 +41,14 @@ struct Options {
 
 static WORLDS: LazyLock<String> = LazyLock::new(|| {
     let world = |(name, about)| format!("\n    {name:<3} {about}");
-    let scenarios = SCENARIOS.iter().map(|one| (one.name, one.about));
-    let scenarios = scenarios.chain(witnesses::SCENARIOS.iter().map(|one| (one.name, one.about)));
-    let scenarios = scenarios.chain(takeovers::SCENARIOS.iter().map(|one| (one.name, one.about)));
+    let scenarios = Exploration::all().map(|one| (one.name, one.about));
     let worlds: String =
         SETTINGS.iter().map(|one| (one.name, one.about)).chain(scenarios).map(world).collect();
     format!("WORLDS:{worlds}\n\nEXAMPLE:\n    explore --config M2 --threads 4")
 });
 
 fn name(name: &str) -> Result<String, String> {
-    let exists = Setting::named(name).is_some()
-        || Scenario::named(name).is_some()
-        || witnesses::Scenario::named(name).is_some()
-        || takeovers::Scenario::named(name).is_some();
+    let exists = Setting::named(name).is_some() || Exploration::named(name).is_some();
     exists.then(|| name.to_owned()).ok_or_else(|| format!("no world is '{name}'; --help names all"))
 }
 
@@ -73,12 +68,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     }
-    let mut directories = SCENARIOS.iter().filter(|one| is_chosen(one.name));
-    let mut witnesses = witnesses::SCENARIOS.iter().filter(|one| is_chosen(one.name));
-    let mut takeovers = takeovers::SCENARIOS.iter().filter(|one| is_chosen(one.name));
-    if !directories.all(|one| holds(one.name, one.about, || one.explore(options.threads)))
-        || !witnesses.all(|one| holds(one.name, one.about, || one.explore(options.threads)))
-        || !takeovers.all(|one| holds(one.name, one.about, || one.explore(options.threads)))
+    if !Exploration::all().filter(|one| is_chosen(one.name)).all(|one| holds(one, options.threads))
     {
         return ExitCode::FAILURE;
     }
@@ -89,10 +79,11 @@ fn main() -> ExitCode {
 }
 
 /// Explores a scenario, and prints the result. Returns whether no rule is broken.
-fn holds(name: &str, about: &str, explore: impl FnOnce() -> Result<usize, String>) -> bool {
-    println!("\n{name}: {about}");
+fn holds(exploration: Exploration, threads: usize) -> bool {
+    println!("\n{}: {}", exploration.name, exploration.about);
     let begun = Instant::now();
-    explore()
+    exploration
+        .run(threads)
         .inspect(|states| println!("explored: all {states} states, {:.1?}", begun.elapsed()))
         .inspect_err(|why| println!("broken: {why}"))
         .is_ok()

@@ -13,6 +13,7 @@ use super::Scenario;
 use super::process::Process;
 use crate::action::GIVES_UP;
 use crate::node::Outgoing;
+use crate::scenario::State;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Action {
@@ -54,11 +55,17 @@ pub(super) struct Cluster {
     leaders: BTreeMap<Term, usize>,
     /// Committed entries, each with the term in which it was committed first.
     committed: Vec<(LogPosition, Term)>,
-    pub broken: Option<&'static str>,
+    broken: Option<String>,
 }
 
-impl Cluster {
-    pub fn new(scenario: &Scenario) -> Cluster {
+impl State for Cluster {
+    type Scenario = Scenario;
+    type Action = Action;
+    type Cache = ();
+
+    const GOAL: &str = "a readmitted directory in the term of a second leader";
+
+    fn new(scenario: &Scenario) -> Cluster {
         let process = |(place, id)| {
             let life = if scenario.is_replacement(place) { Life::Unborn } else { Life::Running };
             (Arc::new(Process::new(scenario, place, id)), life)
@@ -87,18 +94,26 @@ impl Cluster {
         cluster
     }
 
-    pub fn is_within(&self, scenario: &Scenario) -> bool {
-        self.processes.iter().all(|it| it.replica().log().last().index.0 <= scenario.entries)
+    fn next(&self, scenario: &Scenario, (): &(), action: Action) -> Option<Cluster> {
+        let mut next = self.clone();
+        next.perform(scenario, action);
+        let is_within =
+            next.processes.iter().all(|it| it.replica().log().last().index.0 <= scenario.entries);
+        (next.broken.is_some() || is_within).then_some(next)
     }
 
-    pub fn has_readmitted(&self, scenario: &Scenario) -> bool {
+    fn broken(&self) -> Option<&str> {
+        self.broken.as_deref()
+    }
+
+    fn is_goal(&self, scenario: &Scenario) -> bool {
         let mut replacements =
             self.processes[scenario.voters as usize..].iter().map(|it| it.replica());
         let second = self.leaders.keys().nth(1);
         replacements.any(|it| !it.is_recovering() && Some(&it.term()) == second)
     }
 
-    pub fn possible(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
+    fn possible(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
         let is_decided =
             self.campaigns == 0 && self.processes.iter().all(|it| it.role() != Role::Candidate);
         if is_decided && !scenario.outlasts_elections {
@@ -128,7 +143,9 @@ impl Cluster {
             }
         }
     }
+}
 
+impl Cluster {
     fn possible_between(
         &self,
         scenario: &Scenario,
@@ -159,7 +176,7 @@ impl Cluster {
         }
     }
 
-    pub fn perform(&mut self, scenario: &Scenario, action: Action) {
+    fn perform(&mut self, scenario: &Scenario, action: Action) {
         match action {
             Action::Exchange(from, to) => {
                 self.start(scenario, to);
@@ -202,7 +219,10 @@ impl Cluster {
         self.drop_obsolete();
         // Only those that the action has changed are not shared with the previous state.
         self.processes.iter_mut().filter_map(Arc::get_mut).for_each(Process::seal);
-        self.broken = self.check().err();
+        if let Err(why) = self.check() {
+            let ids = Vec::from_iter(scenario.ids());
+            self.broken = Some(format!("{why} (processes from 0 on have the ids {ids:?})"));
+        }
     }
 
     fn start(&mut self, scenario: &Scenario, place: usize) {

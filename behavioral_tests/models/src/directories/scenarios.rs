@@ -6,45 +6,40 @@ use super::cluster::Action::{self, Delay, Exchange};
 
 /// A cluster, and the bounds of what happens to it.
 #[derive(Debug)]
-pub struct Scenario {
+pub(super) struct Scenario {
     /// Its name on the command line.
     pub name: &'static str,
     /// What it is about.
     pub about: &'static str,
-    pub(super) voters: u64,
-    pub(super) level: Level,
+    pub voters: u64,
+    pub level: Level,
     /// n1 has only just asked for votes. Otherwise it leads, and all hold its first entry.
-    pub(super) is_new: bool,
+    pub is_new: bool,
     /// The ids under which a process may start with an empty directory.
-    pub(super) replaced: &'static [u64],
+    pub replaced: &'static [u64],
     /// These start as blank nodes.
-    pub(super) hashed_ids: bool,
+    pub hashed_ids: bool,
     /// The voters after a membership change that a leader may begin; empty for none.
-    pub(super) next_voters: &'static [u64],
+    pub next_voters: &'static [u64],
     /// What happens before the exploration begins.
-    pub(super) prelude: &'static [Action],
+    pub prelude: &'static [Action],
     /// For each candidacy after the first, the ids that may stand.
-    pub(super) candidates: &'static [&'static [u64]],
+    pub candidates: &'static [&'static [u64]],
     /// The exploration goes on after the last candidacy has ended.
-    pub(super) outlasts_elections: bool,
-    pub(super) writes: u8,
-    pub(super) faults: u8,
+    pub outlasts_elections: bool,
+    pub writes: u8,
+    pub faults: u8,
     /// Maximum length of a log. The step that exceeds it is still checked.
-    pub(super) entries: u64,
+    pub entries: u64,
 }
 
 impl Scenario {
-    /// Returns the scenario of this name.
-    pub fn named(name: &str) -> Option<&'static Scenario> {
-        SCENARIOS.iter().find(|scenario| scenario.name == name)
-    }
-
     /// Returns the id of each process: the first directories, then the replacements.
-    pub(super) fn ids(&self) -> impl Iterator<Item = u64> {
+    pub fn ids(&self) -> impl Iterator<Item = u64> {
         (1..=self.voters).chain(self.replaced.iter().copied())
     }
 
-    pub(super) fn is_replacement(&self, place: usize) -> bool {
+    pub fn is_replacement(&self, place: usize) -> bool {
         place as u64 >= self.voters
     }
 }
@@ -69,7 +64,7 @@ const BASE: Scenario = Scenario {
 };
 
 /// All scenarios.
-pub static SCENARIOS: &[Scenario] = &[
+pub(super) static SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "D0",
         about: "a follower is replaced while its old process runs",

@@ -49,30 +49,25 @@ pub(super) enum Event {
 
 /// The bounds of one exploration.
 #[derive(Debug)]
-pub struct Scenario {
+pub(super) struct Scenario {
     /// Its name for `explore --config`.
     pub name: &'static str,
     /// What it is about.
     pub about: &'static str,
     /// The number of voters at first.
-    pub(super) voters: usize,
+    pub voters: usize,
     /// All settings name the first cluster's id.
-    pub(super) is_pinned: bool,
+    pub is_pinned: bool,
     /// The number of standbys at first.
-    pub(super) standbys: usize,
+    pub standbys: usize,
     /// The host whose clock is a day ahead.
-    pub(super) wrong_clock: Option<usize>,
-    pub(super) events: &'static [Event],
+    pub wrong_clock: Option<usize>,
+    pub events: &'static [Event],
 }
 
 impl Scenario {
-    /// Returns the scenario with this name.
-    pub fn named(name: &str) -> Option<&'static Scenario> {
-        SCENARIOS.iter().find(|scenario| scenario.name == name)
-    }
-
     /// Returns whether the first cluster must outlast the commands.
-    pub(super) fn expects_refusal(&self) -> bool {
+    pub fn expects_refusal(&self) -> bool {
         self.events.last() == Some(&Expect(Unchanged))
     }
 }
@@ -94,7 +89,7 @@ const LOST_FOR_GOOD: &[Event] = &[
 
 /// All scenarios.
 #[rustfmt::skip]
-pub static SCENARIOS: &[Scenario] = &[
+pub(super) static SCENARIOS: &[Scenario] = &[
     scenario("T0", "a standby and the command crash; both start again", &[
         Write, Crash(&[A]), Run(Force, D), CrashAnyStandby, KillCommands, Start(SECOND), Rest,
         Run(Force, E), Expect(Voters(SECOND)),

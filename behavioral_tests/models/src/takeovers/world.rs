@@ -9,6 +9,7 @@ use servers::lifecycle::takeover::{RunningNodeFacts, Stage, Summary, TakeoverSta
 use super::node::{Bits, Files, HOSTS, NAMES, Node, bits, has, place};
 use super::operator::Operator;
 use super::scenarios::{Event, Scenario};
+use crate::scenario::State;
 
 pub(super) const FIRST_CLUSTER: ClusterId = ClusterId(1);
 const DAY: i64 = 86_400_000_000;
@@ -54,8 +55,14 @@ pub(super) struct World {
     pub broken: Option<String>,
 }
 
-impl World {
-    pub fn new(scenario: &Scenario) -> World {
+impl State for World {
+    type Scenario = Scenario;
+    type Action = Action;
+    type Cache = ();
+
+    const GOAL: &str = "the end of the scenario, after a successor has served if one should";
+
+    fn new(scenario: &Scenario) -> World {
         let role = |host| if host < scenario.voters { Role::Voter } else { Role::Standby };
         let count = scenario.voters + scenario.standbys;
         let members = [0, 1, 2, 3].map(|host| (host < count).then(|| role(host)));
@@ -74,6 +81,26 @@ impl World {
         World { nodes, is_pinned, established: [FIRST_CLUSTER].into(), ..World::default() }
     }
 
+    fn possible(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
+        actions.extend(self.own_actions());
+        actions.extend(scenario.events.get(self.past).into_iter().flat_map(|it| self.ways(*it)));
+    }
+
+    fn next(&self, _: &Scenario, (): &(), action: Action) -> Option<World> {
+        self.after(action)
+    }
+
+    fn broken(&self) -> Option<&str> {
+        self.broken.as_deref()
+    }
+
+    fn is_goal(&self, scenario: &Scenario) -> bool {
+        let is_replaced = self.established.len() > 1;
+        self.past == scenario.events.len() && (is_replaced || scenario.expects_refusal())
+    }
+}
+
+impl World {
     pub fn reaches(&self, one: usize, other: usize) -> bool {
         has(self.cut_off, one) == has(self.cut_off, other)
     }

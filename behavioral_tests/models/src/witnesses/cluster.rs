@@ -11,8 +11,10 @@ use states::{Input, Replica, RequestId, Role};
 
 use super::Scenario;
 use super::node::{Node, Sent};
+use super::recovery::Recovered;
 use super::scenarios::Bounds;
 use crate::node::TIMEOUT;
+use crate::scenario::State;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Action {
@@ -34,7 +36,7 @@ pub(super) struct Cluster {
     pub nodes: Vec<Arc<Node>>,
     /// Requests by sender and receiver, oldest first.
     queues: BTreeMap<(u64, u64), Vec<Arc<Sent>>>,
-    pub left: Bounds,
+    left: Bounds,
     /// Committed entries, each with the term in which it was committed first.
     pub committed: Vec<(LogPosition, Term)>,
     /// The members and their roles after the last committed entry.
@@ -43,9 +45,15 @@ pub(super) struct Cluster {
     pub broken: Option<String>,
 }
 
-impl Cluster {
+impl State for Cluster {
+    type Scenario = Scenario;
+    type Action = Action;
+    type Cache = Recovered;
+
+    const GOAL: &str = "the situation that the scenario is about";
+
     /// Returns a cluster that n1 leads, in which all nodes are members and hold the whole log.
-    pub fn new(scenario: &Scenario) -> Cluster {
+    fn new(scenario: &Scenario) -> Cluster {
         let ids = 1..=scenario.voters + scenario.learners;
         let mut cluster = Cluster {
             nodes: ids.clone().map(|id| Arc::new(Node::new(scenario, NodeId(id), 0))).collect(),
@@ -71,7 +79,7 @@ impl Cluster {
         cluster
     }
 
-    pub fn possible(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
+    fn possible(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
         let left = self.left;
         for (id, node) in (1..).zip(&self.nodes) {
             let others = (1..=self.nodes.len() as u64).filter(|other| *other != id);
@@ -95,6 +103,27 @@ impl Cluster {
         }
     }
 
+    fn next(&self, scenario: &Scenario, recovered: &Recovered, action: Action) -> Option<Cluster> {
+        let mut next = self.clone();
+        next.left.spend(action);
+        next.perform(scenario, action);
+        next.seal();
+        if next.broken.is_none() {
+            next.broken = recovered.check(scenario, &next).err();
+        }
+        Some(next)
+    }
+
+    fn broken(&self) -> Option<&str> {
+        self.broken.as_deref()
+    }
+
+    fn is_goal(&self, scenario: &Scenario) -> bool {
+        (scenario.goal)(self)
+    }
+}
+
+impl Cluster {
     pub fn perform(&mut self, scenario: &Scenario, action: Action) {
         match action {
             Action::Exchange(from, to) => self.exchange(scenario, from, to),
@@ -255,7 +284,7 @@ impl Cluster {
     }
 
     /// Computes the digests of the nodes that are not shared with the previous state.
-    pub fn seal(&mut self) {
+    fn seal(&mut self) {
         self.nodes.iter_mut().filter_map(Arc::get_mut).for_each(Node::seal);
     }
 

@@ -7,28 +7,28 @@ use super::cluster::Cluster;
 
 /// A cluster, and the bounds of what happens to it.
 #[derive(Debug)]
-pub struct Scenario {
+pub(super) struct Scenario {
     /// Its name on the command line.
     pub name: &'static str,
     /// What it is about.
     pub about: &'static str,
-    pub(super) level: Level,
-    pub(super) voters: u64,
+    pub level: Level,
+    pub voters: u64,
     /// Number of nodes after the voters, which are learners.
-    pub(super) learners: u64,
-    pub(super) witnesses: &'static [u64],
+    pub learners: u64,
+    pub witnesses: &'static [u64],
     /// Number of commands with which a witness's budget is used up.
-    pub(super) budget: u64,
-    pub(super) abandons: bool,
+    pub budget: u64,
+    pub abandons: bool,
     /// A leader's writes become durable by an action of their own.
-    pub(super) disks_lag: bool,
+    pub disks_lag: bool,
     /// The voters after a membership change that a leader may begin; empty for none.
-    pub(super) next_voters: &'static [u64],
+    pub next_voters: &'static [u64],
     /// What happens before the exploration begins.
-    pub(super) prelude: &'static [Action],
-    pub(super) bounds: Bounds,
+    pub prelude: &'static [Action],
+    pub bounds: Bounds,
     /// A situation that must come up, or the bounds are too tight.
-    pub(super) goal: fn(&Cluster) -> bool,
+    pub goal: fn(&Cluster) -> bool,
 }
 
 /// How often each action may happen.
@@ -56,13 +56,6 @@ impl Bounds {
     }
 }
 
-impl Scenario {
-    /// Returns the scenario of this name.
-    pub fn named(name: &str) -> Option<&'static Scenario> {
-        SCENARIOS.iter().find(|scenario| scenario.name == name)
-    }
-}
-
 /// The checks of each state include elections, so most scenarios need none of their own.
 const ONCE: Bounds =
     Bounds { campaigns: 0, writes: 1, waits: 0, snapshots: 0, restarts: 0, lost_disks: 0 };
@@ -84,7 +77,7 @@ const BASE: Scenario = Scenario {
 };
 
 /// All scenarios.
-pub static SCENARIOS: &[Scenario] = &[
+pub(super) static SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "W0",
         about: "2+1: release and lending, while the leader's disk lags",
