@@ -20,7 +20,7 @@ import time
 import urllib.parse
 from collections.abc import Callable, Iterator
 
-from launcher import Launcher, RaftCluster, release_build
+from launcher import Launcher, Process, RaftCluster, release_build
 from page.requests import Load
 
 HEAVIEST: Load = ("set", 256, 16)
@@ -65,22 +65,16 @@ def viewers(raft: str, port: int, count: int) -> Iterator[Callable[[bool], None]
     def switch(is_on: bool) -> None:
         assert all(thread.is_alive() for thread in threads)
         (awake.set if is_on else awake.clear)()
-        server.send_signal(signal.SIGCONT if is_on else signal.SIGSTOP)
+        server.popen.send_signal(signal.SIGCONT if is_on else signal.SIGSTOP)
 
-    with subprocess.Popen(
-        [raft, "web", "--at", f"127.0.0.1:{port}"], stdout=subprocess.PIPE, text=True
-    ) as server:
-        try:
-            assert server.stdout
-            url_and_token = server.stdout.readline().split()[-1].split("#")
-            threads = [
-                threading.Thread(target=view, args=url_and_token, daemon=True) for _ in range(count)
-            ]
-            for thread in threads:
-                thread.start()
-            yield switch
-        finally:
-            server.kill()
+    with Process(raft, "web", "--at", f"127.0.0.1:{port}", stdout=subprocess.PIPE) as server:
+        url_and_token = server.receive().split()[-1].split("#")
+        threads = [
+            threading.Thread(target=view, args=url_and_token, daemon=True) for _ in range(count)
+        ]
+        for thread in threads:
+            thread.start()
+        yield switch
 
 
 def rate(raft: str, cluster: RaftCluster, load: Load, span: str = "100ms") -> float:

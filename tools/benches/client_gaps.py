@@ -15,11 +15,10 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
 from pathlib import Path
 
-from launcher import PORT, SENTINEL_PORT, Cluster, Launcher, Server, release_build
-from network import Network, install_and_isolate
+from launcher import PORT, SENTINEL_PORT, Cluster, Launcher, Server, holds_within, release_build
+from launcher.network import Network, install_and_isolate
 from page import sections
 
 GAPS = Path(__file__).resolve().parent / "gaps"
@@ -109,17 +108,11 @@ class Client:
         return f"| {self.name} | {self.version} | {self.way} | {gap} | {len(self.errors)} |"
 
 
-def wait(holds: Callable[[], bool], seconds: float) -> None:
-    end = time.monotonic() + seconds
-    while not holds() and time.monotonic() < end:
-        time.sleep(0.05)
-
-
 def kill_leader(servers: Cluster, victim: Server, clients: list[Client]) -> None:
     victim.kill()
     killed = time.monotonic()
     time.sleep(AWAY)
-    wait(lambda: all(client.works(killed) for client in clients), PATIENCE - AWAY)
+    holds_within(lambda: all(client.works(killed) for client in clients), PATIENCE - AWAY)
     for client in clients:
         client.has_stayed |= not client.works(killed)
     victim.start()
@@ -139,7 +132,7 @@ def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, s
         servers.start()
         servers.transfer(nodes[0])
         clients = [Client(name, way, addresses) for name, way in rows]
-        wait(lambda: all(client.works(0) for client in clients), 60)
+        holds_within(lambda: all(client.works(0) for client in clients), 60)
         begun = time.monotonic()
         for _ in range(ROUNDS):
             left = list(victims)

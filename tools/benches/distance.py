@@ -22,7 +22,7 @@ from distant.clusters import Cluster
 from distant.disks import slow_disk
 from distant.links import GIGABIT, DistantNetwork
 from launcher import Server, release_build, until
-from network import enter_namespaces
+from launcher.network import enter_namespaces
 from page import disk, requests
 
 MIB = 1 << 20

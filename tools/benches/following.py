@@ -11,8 +11,7 @@ import sys
 import threading
 import time
 
-from connection import Connection
-from launcher import Launcher, release_build
+from launcher import Connection, Launcher, release_build
 
 # Batches of writes in a second.
 BATCHES = 200

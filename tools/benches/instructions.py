@@ -18,8 +18,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from connection import Connection
-from launcher import Launcher, Server, output, until
+from launcher import Connection, Launcher, Server, output, until
 
 HERE = Path(__file__).resolve().parent
 RECORDED = HERE / "counts/recorded.json"

@@ -14,7 +14,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from launcher import FREE_PORTS, Launcher, executable, redis_command, release_build
+from launcher import Launcher, executable, redis_command, release_build
 
 # Lua that makes the key `key`. `text(n)` gives n bytes that hardly compress.
 SHAPES = {
@@ -39,7 +39,7 @@ while made < 4e6 do i = i + 1; local key = 'key:' .. ARGV[1] .. ':' .. i; %s end
 
 def load(launcher: Launcher, program: str) -> subprocess.Popen[bytes]:
     """Starts a Redis on the file. Its log tells when it is ready, more exactly than polling would."""
-    server = launcher.spawn(*redis_command(program, next(FREE_PORTS)), stdout=subprocess.PIPE)
+    server = launcher.spawn(*redis_command(program, launcher.port()), stdout=subprocess.PIPE)
     assert server.stdout
     if not any(b"Ready to accept" in line for line in server.stdout):
         sys.exit(f"{program} has exited")

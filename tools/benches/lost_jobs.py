@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from jobs.programs import JOBS, Program
 from launcher import SENTINEL_PORT, Cluster, Launcher, RaftCluster, Server, release_build, until
-from network import RoutedNetwork, install_and_isolate
+from launcher.network import RoutedNetwork, install_and_isolate
 
 QUEUES = "BullMQ", "Celery"
 JOBS_PER_ROUND = 1000

@@ -18,8 +18,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from connection import Connection, encode
-from launcher import SENTINEL_OFFSET, Launcher, Server, release_build, until
+from launcher import SENTINEL_OFFSET, Connection, Launcher, Server, encode, release_build, until
 
 MIB = 1 << 20
 SIZES = [40, 700, 100, 1000, 300, 1500, 2000, 3000, 6000, 20_000]
@@ -34,18 +33,11 @@ TYPES = {
 
 
 def connect(port: int) -> Connection:
-    client = Connection(port)
-    client.stream.settimeout(30)
-    return client
-
-
-def call(client: Connection, *words: object) -> object:
-    client.stream.sendall(encode(*words))
-    return client.reply()
+    return Connection(port, timeout=30)
 
 
 def retry(node: Server, *words: object) -> object:
-    return until(lambda: call(connect(node.port), *words), timeout=120, interval=0.5)
+    return until(lambda: connect(node.port).call(*words), timeout=120, interval=0.5)
 
 
 def confine(launcher: Launcher, node: Server, memory: int) -> None:
@@ -85,7 +77,7 @@ def shift(client: Connection, kind: str, size: int) -> None:
         )
         for first in range(0, count, step):
             script = "local k, v = ARGV[1], ('x'):rep(ARGV[2]) " + loop
-            call(client, "eval", script, 0, family, size, first, first + step - 1)
+            client.call("eval", script, 0, family, size, first, first + step - 1)
 
 
 def shifting_sizes(port: int) -> None:
@@ -94,7 +86,7 @@ def shifting_sizes(port: int) -> None:
         int(client.info("used_memory")) > int(client.info("maxmemory")) * 0.85
         and random.random() < 0.3
     ):
-        call(client, "flushall")
+        client.call("flushall")
     shift(client, random.choice(list(TYPES)), random.choice(SIZES))
 
 
@@ -102,16 +94,16 @@ def shrunk_collections(port: int) -> None:
     script = """local b = ('x'):rep(8300) for n = ARGV[1], ARGV[1] + 2000 do
         redis.call('rpush', 'l'..n, b, 'e') redis.call('ltrim', 'l'..n, -1, -1)
         redis.call('hset', 'job'..n, 'body', b) redis.call('hset', 'job'..n, 'body', 'done') end"""
-    call(connect(port), "eval", script, 0, random.randrange(40_000))
+    connect(port).call("eval", script, 0, random.randrange(40_000))
 
 
 def stream_workers(port: int) -> None:
     script = """redis.pcall('xgroup', 'create', 'jobs', 'all', 0, 'mkstream')
         for n = 1, 1000 do redis.pcall('xadd', 'jobs', 'maxlen', 3000, '*', 'job', ('j'):rep(1000)) end"""
     client = connect(port)
-    call(client, "eval", script, 0)
-    call(client, "xreadgroup", "group", "all", "worker", "count", 500, "streams", "jobs", ">")
-    call(client, "xautoclaim", "jobs", "all", "other", 0, 0, "count", 500)
+    client.call("eval", script, 0)
+    client.call("xreadgroup", "group", "all", "worker", "count", 500, "streams", "jobs", ">")
+    client.call("xautoclaim", "jobs", "all", "other", 0, 0, "count", 500)
 
 
 def crowd(count: int, requests: bytes, offset: int = 0) -> Callable[[int], None]:
@@ -204,7 +196,7 @@ def strain(raft: str, nodes: list[Server], minutes: float) -> None:
 
 def figures(nodes: list[Server]) -> None:
     client, count = connect(nodes[0].port), 5000
-    call(client, "set", "k" * 48, "v" * 60)
+    client.call("set", "k" * 48, "v" * 60)
     before = resident(nodes[0])
     idle = [connect(nodes[0].port) for _ in range(count)]
     for each in idle:
@@ -212,7 +204,7 @@ def figures(nodes: list[Server]) -> None:
     print(f"an idle connection: {(resident(nodes[0]) - before) / count / 1024:.1f} KiB", flush=True)
     idle.clear()
     for kind in TYPES:
-        call(client, "flushall")
+        client.call("flushall")
         for size in SIZES:
             shift(client, kind, size)
         time.sleep(60)

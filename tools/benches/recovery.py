@@ -15,8 +15,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from connection import Connection
-from launcher import FREE_PORTS, Launcher, Server, output, release_build, until
+from launcher import Connection, Launcher, Server, output, release_build, until
 
 
 def wait_until(holds: Callable[[], bool]) -> None:
@@ -27,88 +26,67 @@ def timed(*words: object, variables: dict[str, str] | None = None) -> float:
     """Runs a command that must succeed, and returns its time in seconds."""
     os.sync()
     begun = time.monotonic()
-    subprocess.run(
-        list(map(str, words)),
-        env=os.environ | (variables or {}),
-        check=True,
-        stdout=subprocess.DEVNULL,
-    )
+    output(*words, variables=variables, check=True)
     return time.monotonic() - begun
 
 
 def fill(port: int, keys: int, size: int) -> str:
     """Writes random keys. Returns their number, as `DBSIZE` gives it."""
     output(
-        "redis-benchmark",
-        "-p",
-        port,
-        "-t",
-        "set",
-        "-r",
-        2 * 10**9,
-        "-n",
-        keys,
-        "-d",
-        size,
-        "-c",
-        8,
-        "-P",
-        32,
+        *f"redis-benchmark -p {port} -t set -r {2 * 10**9} -n {keys} -d {size} -c 8 -P 32".split()
     )
     count = Connection(port).text("DBSIZE")
     assert int(count) >= 0.99 * keys, "writes were refused"
     return count
 
 
+def prepare(launcher: Launcher, names: str) -> dict[str, Server]:
+    """Prepares a node for each letter, all with one list of members."""
+    nodes = {name: launcher.node(Server(name, launcher.port())) for name in names}
+    for name, node in nodes.items():
+        node.environment = {
+            "RAFT_NAME": name,
+            "RAFT_DATA": str(launcher.directory / name),
+            "RAFT_MEMORY": "5GiB",
+            "RAFT_CLUSTER_MEMBERS": ",".join(f"{it.name}={it.address}" for it in nodes.values()),
+            "RAFT_CLUSTER_SECRET": "the secret of all nodes",
+        }
+    return nodes
+
+
 def take_over(program: str, keys: int) -> list[float]:
     """Loses the only voter. Returns the seconds until the first standby serves, and until the command is done."""
-    ports = {name: next(FREE_PORTS) for name in "adef"}
     with Launcher(program) as launcher:
-        shared = {
-            "RAFT_CLUSTER_MEMBERS": ",".join(
-                f"{name}=127.0.0.1:{port}" for name, port in ports.items()
-            ),
-            "RAFT_CLUSTER_SECRET": "the secret of both sites",
-            "RAFT_MEMORY": "5GiB",
-        }
-        variables = {
-            name: shared
-            | {
-                "RAFT_NAME": name,
-                "RAFT_DATA": str(launcher.directory / name),
-                "RAFT_STANDBY": str(name != "a").lower(),
-            }
-            for name in ports
-        }
-        nodes = {
-            name: launcher.node(Server(name, port, environment=variables[name]))
-            for name, port in ports.items()
-        }
-        for node in nodes.values():
+        nodes = prepare(launcher, "adef")
+        for name, node in nodes.items():
+            node.environment["RAFT_STANDBY"] = str(name != "a").lower()
             node.start()
 
         def have_caught_up() -> bool:
-            lags = json.loads(Connection(ports["a"]).text("RAFT.STATUS")).get("standby_lag_ms", {})
+            lags = json.loads(nodes["a"].connect().text("RAFT.STATUS")).get("standby_lag_ms", {})
             return list(lags.values()) == [0, 0, 0]
 
         wait_until(have_caught_up)
-        count = fill(ports["a"], keys, 1024)
+        count = fill(nodes["a"].port, keys, 1024)
         wait_until(have_caught_up)
         for name in "def":
             timed(
-                program, "snapshot", "--at", f"127.0.0.1:{ports[name]}", variables=variables[name]
+                program, "snapshot", "--at", nodes[name].address, variables=nodes[name].environment
             )
         nodes["a"].kill()
         command = [program, "takeover", "--force"]
         wait_until(
-            lambda: "nothing was changed" in output(*command, "--plan", variables=variables["d"])
+            lambda: (
+                "nothing was changed"
+                in output(*command, "--plan", variables=nodes["d"].environment)
+            )
         )
         os.sync()
         begun = time.monotonic()
         with subprocess.Popen(
-            [*command, "--yes"], env=os.environ | variables["d"], stdout=subprocess.DEVNULL
+            [*command, "--yes"], env=os.environ | nodes["d"].environment, stdout=subprocess.DEVNULL
         ) as running:
-            wait_until(lambda: Connection(ports["d"]).text("DBSIZE") == count)
+            wait_until(lambda: nodes["d"].connect().text("DBSIZE") == count)
             serves = time.monotonic() - begun
         assert running.returncode == 0
         return [serves, time.monotonic() - begun]
@@ -155,7 +133,7 @@ def time_backups(program: str, keys: int, rounds: int) -> dict[str, float]:
             measure(
                 "`raft restore`, and a start", "restore", next(place.glob("*.raft")), "--data", data
             )
-            port = next(FREE_PORTS)
+            port = launcher.port()
             listen = {"RAFT_CLIENT_LISTEN": f"127.0.0.1:{port}"}
             node = launcher.node(
                 Server("restored", port, environment=listen), "--standalone", "--data", data
@@ -183,34 +161,12 @@ class ThreeHosts:
     """Three nodes with one list of members, on which the manual's procedures run."""
 
     def __init__(self, launcher: Launcher) -> None:
-        self.launcher, self.ports, self.commands = (
-            launcher,
-            {name: next(FREE_PORTS) for name in "abc"},
-            0,
-        )
-        self.nodes = {
-            name: launcher.node(Server(name, port, environment=self.variables(name)))
-            for name, port in self.ports.items()
-        }
-
-    def variables(self, name: str) -> dict[str, str]:
-        members = ",".join(f"{name}=127.0.0.1:{port}" for name, port in self.ports.items())
-        own = {
-            "RAFT_NAME": name,
-            "RAFT_DATA": str(self.launcher.directory / name),
-            "RAFT_MEMORY": "5GiB",
-        }
-        return own | {
-            "RAFT_CLUSTER_MEMBERS": members,
-            "RAFT_CLUSTER_SECRET": "the secret of all three",
-        }
+        self.launcher, self.commands = launcher, 0
+        self.nodes = prepare(launcher, "abc")
 
     def run(self, name: str, *words: object) -> None:
         self.commands += 1
-        command = list(map(str, [self.launcher.raft, *words]))
-        subprocess.run(
-            command, env=os.environ | self.variables(name), check=True, stdout=subprocess.DEVNULL
-        )
+        output(self.launcher.raft, *words, variables=self.nodes[name].environment, check=True)
 
     def restore_host_by_host(self, file: Path) -> None:
         """Works on all hosts at the same time, which is the fastest way to follow that procedure."""
@@ -224,7 +180,7 @@ class ThreeHosts:
             self.commands += 1
 
         with ThreadPoolExecutor() as pool:
-            list(pool.map(restore, self.ports))
+            list(pool.map(restore, self.nodes))
 
     def time_until_served(self, count: str, procedure: Callable[[], None]) -> tuple[int, float]:
         """Returns the number of commands, and the seconds from the first until a node has this many keys."""
@@ -232,12 +188,10 @@ class ThreeHosts:
         self.commands, begun = 0, time.monotonic()
         with ThreadPoolExecutor() as pool:
             running = pool.submit(procedure)
-            wait_until(lambda: Connection(self.ports["a"]).text("DBSIZE") == count)
+            wait_until(lambda: self.nodes["a"].connect().text("DBSIZE") == count)
             seconds = time.monotonic() - begun
             running.result()
-        wait_until(
-            lambda: all(Connection(port).text("DBSIZE") == count for port in self.ports.values())
-        )
+        wait_until(lambda: all(it.connect().text("DBSIZE") == count for it in self.nodes.values()))
         return self.commands, seconds
 
 
@@ -252,10 +206,10 @@ def time_disasters(program: str, keys: int) -> list[tuple[int, float]]:
         )
         for name in "abc":
             hosts.nodes[name].start()
-        wait_until(lambda: Connection(hosts.ports["a"]).text("DBSIZE") == "0")
-        count = fill(hosts.ports["a"], keys, 250)
+        wait_until(lambda: hosts.nodes["a"].connect().text("DBSIZE") == "0")
+        count = fill(hosts.nodes["a"].port, keys, 250)
         hosts.run("a", "backup", backup)
-        Connection(hosts.ports["a"]).text("SET key:wrong 1")
+        hosts.nodes["a"].connect().text("SET key:wrong 1")
 
         def restore() -> None:
             if has_one_command:
@@ -279,7 +233,7 @@ def time_disasters(program: str, keys: int) -> list[tuple[int, float]]:
             if has_one_command:
                 hosts.nodes[name].start()
         wait_until(
-            lambda: not json.loads(Connection(hosts.ports["a"]).text("RAFT.STATUS")).get("leader")
+            lambda: not json.loads(hosts.nodes["a"].connect().text("RAFT.STATUS")).get("leader")
         )
         return [restored, hosts.time_until_served(count, recover)]
 

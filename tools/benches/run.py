@@ -3,7 +3,10 @@
 
 import signal
 import sys
+from pathlib import Path
 from types import ModuleType
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 
 import archiving
 import beside_version

@@ -20,10 +20,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from connection import Connection
 from jobs.programs import JOBS, Program
-from launcher import PORT, Launcher, release_build, until
-from network import Network, install_and_isolate
+from launcher import PORT, Connection, Launcher, release_build, until
+from launcher.network import Network, install_and_isolate
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/from-redis.md"
 OLD, NEW = ("127.0.0.1", 6379), (Network.hosts[1], PORT)  # a node that does not lead

@@ -15,10 +15,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from connection import Connection
 from distant.links import DistantNetwork
-from launcher import PORT, Launcher, Server, release_build, until
-from network import enter_namespaces, ip
+from launcher import PORT, Connection, Launcher, Server, release_build, until
+from launcher.network import enter_namespaces, ip
 
 FIRST, SECOND = (
     tuple(f"10.0.{number}.2" for number in numbers) for numbers in ((1, 2, 3), (4, 5, 6))
@@ -86,8 +85,7 @@ class Nodes:
 
 
 def connect(host: str) -> Connection:
-    connection = Connection(PORT, host)
-    connection.stream.settimeout(15)
+    connection = Connection(PORT, host, timeout=15)
     connection.text(f"AUTH {PASSWORD}")
     return connection
 

@@ -6,12 +6,11 @@ import argparse
 import os
 import signal
 import statistics
-import subprocess
 import threading
 import time
+from pathlib import Path
 
-from connection import Connection
-from launcher import Cluster, Launcher, output, release_build
+from launcher import Cluster, Connection, Launcher, Process, output, release_build
 
 ROUNDS = 5
 KILLS = 11
@@ -39,14 +38,13 @@ def failover(cluster: Cluster) -> float:
     """Kills the leader under load. Returns the milliseconds until another node acknowledges a write."""
     leader = cluster.leader()
     other = next(node for node in cluster.nodes if node is not leader).connect()
-    load = ["redis-benchmark", "-p", str(leader.port), "-t", "set", "-c", "4", "-l"]
-    with subprocess.Popen(load, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as clients:
+    load = ["redis-benchmark", "-p", leader.port, "-t", "set", "-c", "4", "-l"]
+    with Process(*load, log=Path(os.devnull)):
         time.sleep(0.5)
         os.kill(leader.pid, signal.SIGKILL)  # The time includes that of the exit.
         killed = time.monotonic()
         other.text("SET after kill")  # it waits for the next leader
         took = time.monotonic() - killed
-        clients.kill()
     leader.kill()
     leader.start()
     return took * 1000

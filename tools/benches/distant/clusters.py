@@ -7,10 +7,9 @@ import json
 from collections.abc import Callable, Iterator
 from typing import Any, Protocol, Self
 
-from connection import Connection, encode
 from distant.disks import slow_disk
-from launcher import ETCD_PORT, PORT, Launcher, until
-from network import Network
+from launcher import ETCD_PORT, PORT, Connection, Launcher, until
+from launcher.network import Network
 
 
 class Client(Protocol):
@@ -29,8 +28,7 @@ class RedisClient:
         self.connection = Connection(PORT, host)
 
     def set(self, key: str, value: str) -> None:
-        self.connection.stream.sendall(encode("set", key, value))
-        self.connection.reply()
+        self.connection.call("set", key, value)
 
     def exists(self, key: str) -> bool:
         return self.connection.text(f"EXISTS {key}") == "1"

@@ -9,8 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 
-from connection import Connection, encode
-from launcher import Launcher, Server
+from launcher import Connection, Launcher, Server, encode
 
 MILLION = 1_000_000
 JOBS = Path(__file__).resolve().parents[1] / "jobs"

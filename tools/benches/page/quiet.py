@@ -8,8 +8,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from connection import Connection
-from launcher import Launcher, Server
+from launcher import Connection, Launcher, Server
 
 WRITES_PER_SECOND = 5
 SECONDS = 8
