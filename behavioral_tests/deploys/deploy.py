@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from launcher import holds_within
 from nodes import Answer, Node
 from releases import FIRST, Edit, Kind, Release
 
@@ -164,9 +165,7 @@ class Deploy:
         if (answer["version"] or 1) > self.version:
             self.version = answer["version"]
             # Only the snapshot after the rise lets a release without the old branch follow a kill.
-            end = time.monotonic() + PATIENCE
-            while not all(map(Node.has_new_snapshot, self.started())) and time.monotonic() < end:
-                time.sleep(0.01)
+            holds_within(lambda: all(map(Node.has_new_snapshot, self.started())), PATIENCE, 0.01)
         self.last_served[node] = node.release
         return True
 
@@ -190,13 +189,8 @@ class Deploy:
         self.await_condition(lambda: self.version >= version)
 
     def await_condition(self, holds: Callable[[], bool]) -> None:
-        end = time.monotonic() + DEADLINE
-        while not (self.read_all(DEADLINE) and holds()):
-            if time.monotonic() >= end:
-                raise Violation(
-                    "the cluster does not reach the expected version, snapshot or leader"
-                )
-            time.sleep(0.05)
+        if not holds_within(lambda: self.read_all(DEADLINE) and holds(), DEADLINE):
+            raise Violation("the cluster does not reach the expected version, snapshot or leader")
 
     def recover(self) -> None:
         """Find releases with which all nodes serve: first the likely ones, then any."""

@@ -14,9 +14,13 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from deploy import Deploy, Violation
-from nodes import Node, reserve_address
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
+
+from launcher import claim_port
+from nodes import Node
 from releases import EDITS, FIRST
+
+from deploy import Deploy, Violation
 
 # A step is an action, a node or `all`, and a release or a kind of write.
 _ONE, _CHEAP, _COSTLY = (1, False), (3, False), (3, True)
@@ -93,7 +97,7 @@ def run(case: Case, program: list[str], directory: Path) -> None:
     """Run a case, and raise `Violation` if it fails."""
     with contextlib.ExitStack() as stack:
         names = [f"node{number}" for number in range(case.size)]
-        members = ",".join(f"{name}={stack.enter_context(reserve_address())}" for name in names)
+        members = ",".join(f"{name}=127.0.0.1:{claim_port(stack)}" for name in names)
         nodes = [Node(program, directory / name, members, case.is_costly) for name in names]
         for node in nodes:
             stack.callback(node.kill)

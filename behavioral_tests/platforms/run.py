@@ -10,20 +10,20 @@ import os
 import random
 import re
 import shlex
-import socket
 import subprocess
 import sys
-import tempfile
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
+
+from launcher import Connection, Launcher, encode, forget_settings, until
 
 ROOT = Path(__file__).resolve().parents[2]
 DEADLINE = 180  # seconds
 # An emulated node without optimization is slow.
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("RAFT_")}
-ENVIRONMENT |= {"RAFT_ELECTION": "10s", "RAFT_CLIENT_TIMEOUT": f"{DEADLINE}s"}
+SETTINGS = {"RAFT_ELECTION": "10s", "RAFT_CLIENT_TIMEOUT": f"{DEADLINE}s"}
+OK = [b"+OK\r\n"]
 
 Command = Sequence[object]
 
@@ -79,112 +79,71 @@ end
 """
 
 
-def until(what: str, look: Callable[[], object]) -> None:
-    deadline = time.monotonic() + DEADLINE
-    while not look():
-        assert time.monotonic() < deadline, f"never: {what}"
-        time.sleep(0.2)
-
-
-def encode(command: Command) -> bytes:
-    words = [word if isinstance(word, bytes) else str(word).encode() for word in command]
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(it), it) for it in words)
-
-
-class Client:
-    def __init__(self, port: int) -> None:
-        self.stream = socket.create_connection(("127.0.0.1", port), DEADLINE).makefile("rwb")
-
-    def read(self) -> Any:
-        """Returns a bulk string as bytes, an array as a list, and anything else as its line."""
-        line = self.stream.readline().decode("latin-1").removesuffix("\r\n")
-        assert line, "the node has closed the connection"
-        if line[0] not in "$*" or line[1] == "-":
-            return line
-        if line[0] == "$":
-            return self.stream.read(int(line[1:]) + 2)[:-2]
-        return [self.read() for _ in range(int(line[1:]))]
-
-    def pipeline(self, commands: Sequence[Command]) -> list[Any]:
-        replies = []
-        for start in range(0, len(commands), 50):
-            batch = commands[start : start + 50]
-            self.stream.write(b"".join(map(encode, batch)))
-            self.stream.flush()
-            replies += [self.read() for _ in batch]
-        return replies
-
-    def call(self, *command: object) -> Any:
-        return self.pipeline([command])[0]
-
-
-def is_free(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) != 0
+def pipeline(client: Connection, commands: Sequence[Command]) -> list[list[bytes]]:
+    replies = []
+    for start in range(0, len(commands), 50):
+        batch = commands[start : start + 50]
+        client.stream.sendall(b"".join(encode(*command) for command in batch))
+        replies += [client.raw_reply() for _ in batch]
+    return replies
 
 
 class Cluster:
     """Three nodes. The first two run different programs."""
 
-    def __init__(self, first: list[str], second: list[str]) -> None:
+    def __init__(self, launcher: Launcher, first: list[str], second: list[str]) -> None:
         self.programs = {1: first, 2: second, 3: first}
-        candidates = random.sample(range(2000, 6000), 100)
-        free = (port for port in candidates if is_free(port) and is_free(port + 10000))
-        self.ports = dict(zip(self.programs, free))
-        self.processes: list[subprocess.Popen[bytes]] = []
-        members = ",".join(map(self.address, self.ports))
+        self.nodes = {
+            node: launcher.add(launcher.place(f"node {node}", 1)[0]) for node in (1, 2, 3)
+        }
+        members = ",".join(server.address for server in self.nodes.values())
         self.run(1, "init", "cluster", "--insecure", "--members", members)
 
-    def address(self, node: int) -> str:
-        return f"127.0.0.1:{self.ports[node]}"
+    def connect(self, node: int) -> Connection:
+        return self.nodes[node].connect(DEADLINE)
 
     def run(self, node: int, *arguments: str) -> None:
         """Runs a subcommand with a node's program, against that node."""
-        environment = ENVIRONMENT | {"RAFT_AT": self.address(node)}
+        environment = os.environ | {"RAFT_AT": self.nodes[node].address}
         command = [*self.programs[node], *arguments]
         subprocess.run(command, env=environment, check=True, timeout=DEADLINE)
 
     def start(self) -> None:
-        for node, program in self.programs.items():
-            with open(f"{node}.log", "ab") as log:
-                command = [*program, "serve", "--config", f"cluster/n{node}.toml"]
-                self.processes.append(subprocess.Popen(command, env=ENVIRONMENT, stderr=log))
+        """Starts each node with its present program, after killing it if it runs."""
+        for server in self.nodes.values():
+            server.kill()
+        for node, server in self.nodes.items():
+            file = Path.cwd() / f"cluster/n{node}.toml"
+            server.commands = [[*self.programs[node], "serve", "--config", file]]
+            server.start()
         self.await_all()
 
     def await_all(self) -> None:
-        def serves(port: int) -> bool:
-            try:
-                return bool(Client(port).call("del", "ready") == ":0")
-            except OSError:
-                return False
+        def serves(node: int) -> bool:
+            return self.connect(node).call("del", "ready") == b"0"
 
-        until("all nodes serve", lambda: all(map(serves, self.ports.values())))
+        until(lambda: all(map(serves, self.nodes)), DEADLINE, what="all nodes serve")
 
-    def stop(self) -> None:
-        for process in self.processes:
-            process.kill()
-            process.wait()
-
-    def lead(self, node: int) -> Client:
+    def lead(self, node: int) -> Connection:
         """Makes a node the leader, which computes the replies, and connects to it."""
         self.run(node, "transfer", str(node))
-        client = Client(self.ports[node])
-        assert client.call("role")[0] == b"master"
+        client = self.connect(node)
+        assert pipeline(client, [["role"]])[0][1] == b"$6\r\nmaster\r\n"
         return client
 
     def verify(self) -> None:
         def compare() -> bool:
-            command = [*self.programs[1], "verify", "--at", self.address(1)]
-            done = subprocess.run(command, env=ENVIRONMENT, capture_output=True, check=False)
+            command = [*self.programs[1], "verify", "--at", self.nodes[1].address]
+            done = subprocess.run(command, capture_output=True, check=False)
             output = done.stdout + done.stderr
             # The emulated node may still be far behind.
             assert done.returncode == 0 or b"not all members have answered" in output, output
             return done.returncode == 0
 
-        until("all nodes have compared their data", compare)
+        until(compare, DEADLINE, 0.2, what="all nodes have compared their data")
         # A node that has differed is repaired, after which `raft verify` would pass.
-        for node in self.programs:
-            assert not re.search(r"different data|data differs", Path(f"{node}.log").read_text())
+        for server in self.nodes.values():
+            assert not re.search(r"different data|data differs", server.log())
 
 
 def examples() -> Iterator[Command]:
@@ -239,46 +198,44 @@ def computations() -> Iterator[Command]:
         yield ["memory", "usage", key]
 
 
-def count_values(reply: Any) -> int:
-    return sum(map(count_values, reply)) if isinstance(reply, list) else 1
-
-
 def compare_replies(cluster: Cluster) -> None:
     commands = [*examples(), *computations()]
     scripts = {ARITHMETIC, CHARACTERS, RANDOM_PICKS}
     replies = []
     for node in 1, 2:
         client = cluster.lead(node)
-        replies.append(client.pipeline(commands))
+        replies.append(pipeline(client, commands))
         # A script that fails on both processors would compare nothing.
         for command, reply in zip(commands, replies[-1], strict=True):
-            assert not (scripts.intersection(command) and reply[0] == "-"), reply
+            assert not (scripts.intersection(command) and reply[0].startswith(b"-")), reply
         cluster.verify()
     different = [each for each in zip(commands, *replies, strict=True) if each[1] != each[2]]
     assert not different, f"{len(different)} replies differ, first: {different[:5]}"
-    print(f"{len(commands)} commands have the same replies, with {count_values(replies[0])} values")
+    values = sum(not re.match(rb"\*\d", part) for reply in replies[0] for part in reply)
+    print(f"{len(commands)} commands have the same replies, with {values} values")
 
 
 def evict(cluster: Cluster, node: int, policy: str) -> None:
     client = cluster.lead(node)
     limit = ["config", "set", "maxmemory", "1mb", "maxmemory-policy", policy]
-    assert client.pipeline([["flushall"], limit]) == ["+OK", "+OK"]
+    assert pipeline(client, [["flushall"], limit]) == [OK, OK]
     commands: list[Command] = []
     for index in range(600):
         commands += [["set", index, "x" * 4000, "ex", 9000 + index % 97], ["get", index // 3]]
-    assert set(client.pipeline(commands)[::2]) == {"+OK"}
-    until("keys are evicted", lambda: 0 < int(client.call("dbsize")[1:]) < 300)
+    assert all(reply == OK for reply in pipeline(client, commands)[::2])
+    until(lambda: 0 < int(client.text("dbsize")) < 300, DEADLINE, what="eviction", ignoring=())
     cluster.verify()
     print(f"With node {node} leading, all have evicted the same keys by {policy}")
 
 
-def contents(cluster: Cluster) -> list[Any]:
+def contents(cluster: Cluster) -> dict[object, list[bytes]]:
     """Returns the data, on which the nodes must agree."""
     cluster.await_all()
     cluster.verify()
-    client = Client(cluster.ports[2])
-    keys = sorted(client.call("keys", "*"))
-    return [keys, client.pipeline([["dump", key] for key in keys])]
+    client = cluster.connect(2)
+    keys = client.call("keys", "*")
+    assert isinstance(keys, list)
+    return dict(zip(keys, pipeline(client, [["dump", key] for key in keys]), strict=True))
 
 
 def restore(cluster: Cluster) -> None:
@@ -286,34 +243,28 @@ def restore(cluster: Cluster) -> None:
     expected = contents(cluster)
     for writer, reader in (1, 2), (2, 1):
         cluster.run(writer, "backup", f"{writer}.raft")
-        assert Client(cluster.ports[reader]).call("flushall") == "+OK"
+        assert cluster.connect(reader).call("flushall") == b"OK"
         cluster.run(reader, "restore", f"{writer}.raft", "--cluster", "--yes")
         assert contents(cluster) == expected
-    cluster.stop()
     cluster.programs |= {1: cluster.programs[2], 2: cluster.programs[1]}
     cluster.start()
     assert contents(cluster) == expected
-    print(f"{len(expected[0])} keys have survived two restores, and a swap of the processors")
+    print(f"{len(expected)} keys have survived two restores, and a swap of the processors")
 
 
 def main() -> None:
     first, second = map(shlex.split, sys.argv[1:])
-    with tempfile.TemporaryDirectory() as directory:
-        os.chdir(directory)
-        cluster = Cluster(first, second)
-        try:
-            cluster.start()
-            compare_replies(cluster)
-            restore(cluster)
-            for node in 1, 2:
-                for policy in "allkeys-lru", "allkeys-lfu", "volatile-random":
-                    evict(cluster, node, policy)
-        except BaseException:
-            for log in sorted(Path().glob("*.log")):
-                print(f"==== {log}", *log.read_text().splitlines()[-30:], sep="\n")
-            raise
-        finally:
-            cluster.stop()
+    forget_settings()
+    os.environ.update(SETTINGS)
+    with Launcher(parent=None) as launcher:
+        os.chdir(launcher.directory)
+        cluster = Cluster(launcher, first, second)
+        cluster.start()
+        compare_replies(cluster)
+        restore(cluster)
+        for node in 1, 2:
+            for policy in "allkeys-lru", "allkeys-lfu", "volatile-random":
+                evict(cluster, node, policy)
 
 
 if __name__ == "__main__":

@@ -9,44 +9,15 @@ it). Files are cut behind their last byte that is not zero: `lengths.txt` says h
 """
 
 import os
-import pathlib
 import re
 import shutil
-import socket
-import subprocess
+import signal
 import sys
-import tempfile
-import time
+from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 
-def free_port():
-    """A port for clients whose peers' port is free, too."""
-    for port in range(12000, 22000):
-        with socket.socket() as client, socket.socket() as peer:
-            try:
-                client.bind(("127.0.0.1", port))
-                peer.bind(("127.0.0.1", port + 10000))
-                return port
-            except OSError:
-                pass
-    sys.exit("no free port")
-
-
-def ask(port, words):
-    """The whole reply to one request, as it came."""
-    with socket.create_connection(("127.0.0.1", port), 5) as stream:
-        parts = [word.encode() for word in words]
-        stream.sendall(b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(p), p) for p in parts))
-        return read(stream.makefile("rb"))
-
-
-def read(replies):
-    line = replies.readline()
-    size = int(line[1:-2]) if line[:1] in b"$*" else -1
-    if line[:1] == b"$" and size >= 0:
-        return line + replies.read(size + 2)
-    return line + b"".join(read(replies) for _ in range(size if line[:1] == b"*" else 0))
-
+from launcher import PEER_OFFSET, SENTINEL_OFFSET, Launcher, executable, until
 
 BEFORE = ["SET plain value", "SET empty ''", "SET until 2100 EXAT 4102444800", "SET counted 41", "INCR counted",
           "SET gone x", "DEL gone", "MSET a 1 b 2 c 3", "RAFT.SESSION OPEN"]
@@ -60,39 +31,27 @@ def words(line):
 
 
 def main(program, version):
-    here = pathlib.Path(__file__).resolve().parent / version
-    port = free_port()
-    with tempfile.TemporaryDirectory() as folder:
-        made = pathlib.Path(folder, "c")
-        member = f"127.0.0.1:{port}"
-        subprocess.run([program, "init", made, "--members", member], check=True, stdout=subprocess.DEVNULL)
-        node = subprocess.Popen([program, "serve", "--config", made / "n1.toml"], stderr=subprocess.DEVNULL)
-        try:
-            end = time.time() + 20
-            while True:
-                try:
-                    if ask(port, ["SET", "ready", "1"]) == b"+OK\r\n":
-                        break
-                except OSError:
-                    pass
-                assert time.time() < end, "the node does not serve"
-                time.sleep(0.05)
-            session = [ask(port, words(line)) for line in BEFORE][-1][1:-2].decode()
-            ask(port, ["RAFT.DO", session, "1", "INCR", "once"])
-            ask(port, ["RAFT.SNAPSHOT"])
-            for line in BEHIND:
-                ask(port, words(line))
-            ask(port, ["RAFT.DO", session, "2", "INCR", "once"])
-            again = [f"RAFT.DO {session} {number} INCR once" for number in (1, 2)]
-            questions = QUESTIONS + again + [f"RAFT.OUTCOME {session} 2", "GET once"]
-            answers = [(line, ask(port, words(line))) for line in questions]
-        finally:
-            node.terminate()
-            node.wait()
+    here = Path(__file__).resolve().parent / version
+    with Launcher(executable(program), parent=None) as launcher:
+        (node,) = launcher.cluster(count=1, secret=True).nodes
+        port, made = node.port, node.data.parent
+
+        def ask(line):
+            return node.connect(timeout=5).raw_call(*words(line))
+
+        node.start()
+        until(lambda: ask("SET ready 1") == b"+OK\r\n", 20, what="the node serves")
+        session = [ask(line) for line in BEFORE][-1][1:-2].decode()
+        again = [f"RAFT.DO {session} {number} INCR once" for number in (1, 2)]
+        for line in again[0], "RAFT.SNAPSHOT", *BEHIND, again[1]:
+            ask(line)
+        questions = QUESTIONS + again + [f"RAFT.OUTCOME {session} 2", "GET once"]
+        answers = [(line, ask(line)) for line in questions]
+        node.kill(signal.SIGTERM)
         shutil.rmtree(here / "n1", ignore_errors=True)
         (here / "n1").mkdir(parents=True)
-        text = (made / "n1.toml").read_text().replace(f"127.0.0.1:{port + 20000}", "off")
-        (here / "n1.toml").write_text(re.sub(rf":{port}\b", ":CLIENT", text).replace(f":{port + 10000}", ":PEER"))
+        text = (made / "n1.toml").read_text().replace(f"127.0.0.1:{port + SENTINEL_OFFSET}", "off")
+        (here / "n1.toml").write_text(re.sub(rf":{port}\b", ":CLIENT", text).replace(f":{port + PEER_OFFSET}", ":PEER"))
         lengths = []
         for file in sorted(os.listdir(made / "n1")):
             content = (made / "n1" / file).read_bytes()

@@ -2,8 +2,7 @@
 
     sudo unshare --net --mount --pid --fork --kill-child python run.py RAFT
 
-It needs those namespaces: it takes the page's ports, replaces /etc/hosts, and leaves it to the
-kernel to end the processes.
+It needs those namespaces: it takes the page's ports, and replaces /etc/hosts.
 """
 
 import itertools
@@ -12,7 +11,6 @@ import re
 import runpy
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Callable
@@ -23,6 +21,10 @@ from typing import Any
 
 from redis import Redis, RedisError
 from redis.exceptions import NoPermissionError
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
+
+from launcher import PORT, Launcher, Server, forget_settings, holds_within, until
 
 PAGE = (Path(__file__).parents[2] / "docs/sharding.md").read_text()
 CLUSTERS = {"a": 6381, "b": 6382}
@@ -39,16 +41,8 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"(?s)```{language}\n(.*?)```", PAGE)
 
 
-def until(what: str, look: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        try:
-            if found := look():
-                return found
-        except RedisError:
-            pass
-        time.sleep(0.05)
-    raise AssertionError(f"never: {what}")
+def wait(what: str, look: Callable[[], Any]) -> Any:
+    return until(look, 60, 0.05, what=what, ignoring=(RedisError,))
 
 
 def address(node: str) -> str:
@@ -59,27 +53,17 @@ def connect(host: str, port: int) -> Any:
     return Redis(host, port, password="PASSWORD", decode_responses=True, protocol=2)
 
 
-class Nodes:
-    def __init__(self, program: Path) -> None:
-        self.program = program
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
-
-    def start(self, node: str) -> None:
-        settings = {
-            "RAFT_NAME": node,
-            "RAFT_CLUSTER_MEMBERS": ",".join(f"{it}.example" for it in members(node[0])),
-            "RAFT_CLUSTER_SECRET": f"the secret of the cluster {node[0]}",
-            "RAFT_CLIENT_PASSWORD": "PASSWORD",
-            "RAFT_CLIENT_LISTEN": address(node),
-            "RAFT_PEER_LISTEN": address(node),
-        }
-        with open(f"{node}.log", "ab") as log:
-            command: list[str | Path] = [self.program, "serve", "--data", node]
-            self.processes[node] = subprocess.Popen(command, env=settings, stderr=log)
-
-    def kill(self, node: str) -> None:
-        self.processes[node].kill()
-        self.processes[node].wait()
+def prepare(launcher: Launcher, node: str) -> Server:
+    settings = {
+        "RAFT_NAME": node,
+        "RAFT_CLUSTER_MEMBERS": ",".join(f"{it}.example" for it in members(node[0])),
+        "RAFT_CLUSTER_SECRET": f"the secret of the cluster {node[0]}",
+        "RAFT_CLIENT_PASSWORD": "PASSWORD",
+        "RAFT_CLIENT_LISTEN": address(node),
+        "RAFT_PEER_LISTEN": address(node),
+    }
+    server = Server(node, PORT, host=address(node), environment=settings)
+    return launcher.node(server, "--data", node)
 
 
 def members(cluster: str) -> list[str]:
@@ -90,12 +74,12 @@ def await_leader(cluster: str) -> str:
     """Waits until all nodes of a cluster serve, and returns the one that leads."""
 
     def look() -> str | None:
-        clients = {node: connect(address(node), 7001) for node in members(cluster)}
+        clients = {node: connect(address(node), PORT) for node in members(cluster)}
         for client in clients.values():
             client.get("health")
         return next((node for node, it in clients.items() if it.role()[0] == "master"), None)
 
-    return str(until(f"cluster {cluster} is complete", look))
+    return str(wait(f"cluster {cluster} is complete", look))
 
 
 @dataclass
@@ -136,13 +120,12 @@ class Route:
 
     def await_service(self) -> None:
         self.streak = 0
-        until(f"both clusters serve through the {self.name}", lambda: self.streak >= STREAK)
+        wait(f"both clusters serve through the {self.name}", lambda: self.streak >= STREAK)
 
     def await_errors(self, count: int) -> None:
         """A route that ejects a cluster stops failing, so this does not insist."""
-        wanted, deadline = self.errors + count, time.monotonic() + 10
-        while self.errors < wanted and time.monotonic() < deadline:
-            time.sleep(0.05)
+        wanted = self.errors + count
+        holds_within(lambda: self.errors >= wanted, 10)
 
     def stop(self) -> None:
         self.stopping.set()
@@ -150,7 +133,7 @@ class Route:
             writer.join()
 
     def value(self, key: str) -> int:
-        (value,) = until(f"a read of {key}", lambda: [self.client_for(key).get(key)])
+        (value,) = wait(f"a read of {key}", lambda: [self.client_for(key).get(key)])
         return int(value or 0)
 
     def judge(self) -> bool:
@@ -211,27 +194,28 @@ def check_denials(store: Any) -> None:
         assert allowed == {"del", "unlink"}, allowed
 
 
-def start_proxies() -> None:
-    Path("haproxy.cfg").write_text(*blocks("haproxy"))
-    Path("nutcracker.yml").write_text(*blocks("yaml"))
-    with open("proxies.log", "ab") as log:
-        for command in "haproxy -db -f haproxy.cfg", "nutcracker -c nutcracker.yml -a 127.0.0.1":
-            subprocess.Popen(command.split(), stdout=log, stderr=log)
+def start_proxies(launcher: Launcher) -> None:
+    commands = "haproxy -db -f haproxy.cfg", "nutcracker -c nutcracker.yml -a 127.0.0.1"
+    proxies = launcher.add(Server("proxies", CLUSTERS["a"]), *map(str.split, commands))
+    (proxies.directory / "haproxy.cfg").write_text(*blocks("haproxy"))
+    (proxies.directory / "nutcracker.yml").write_text(*blocks("yaml"))
+    proxies.start()
     for port in CLUSTERS.values():
-        until("HAProxy serves", connect("127.0.0.1", port).ping)
+        wait("HAProxy serves", connect("127.0.0.1", port).ping)
 
 
 def run_example(code: str) -> dict[str, Any]:
     Path("example.py").write_text(code)
-    return dict(until("the example runs", lambda: runpy.run_path("example.py")))
+    return dict(wait("the example runs", lambda: runpy.run_path("example.py")))
 
 
-def check(nodes: Nodes) -> bool:
+def check(launcher: Launcher) -> bool:
+    nodes = {node: prepare(launcher, node) for node in NODES}
     for node in NODES:
-        nodes.start(node)
+        nodes[node].start()
     for cluster in CLUSTERS:
         await_leader(cluster)
-    start_proxies()
+    start_proxies(launcher)
     of_ring, of_proxy = map(run_example, blocks("python"))
     check_denials(of_proxy["store"])
 
@@ -247,16 +231,16 @@ def check(nodes: Nodes) -> bool:
     await_service()
     for cluster in itertools.islice(itertools.cycle(CLUSTERS), KILLS):
         leader = await_leader(cluster)
-        nodes.kill(leader)
+        nodes[leader].kill()
         await_service()
-        nodes.start(leader)
+        nodes[leader].start()
 
     for node in members("a"):
-        nodes.kill(node)
+        nodes[node].kill()
     for route in routes:
         route.await_errors(100)
     for node in members("a"):
-        nodes.start(node)
+        nodes[node].start()
     await_leader("a")
     await_service()
 
@@ -270,21 +254,13 @@ def check(nodes: Nodes) -> bool:
 def main() -> None:
     if os.getpid() != 1:
         sys.exit(__doc__)
-    nodes = Nodes(Path(sys.argv[1]).resolve())
-    with tempfile.TemporaryDirectory() as directory:
-        os.chdir(directory)
+    forget_settings()
+    with Launcher(os.path.abspath(sys.argv[1]), parent=None) as launcher:
+        os.chdir(launcher.directory)
         Path("hosts").write_text("".join(f"{address(node)} {node}.example\n" for node in NODES))
         subprocess.run(["mount", "--bind", "hosts", "/etc/hosts"], check=True)
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-        try:
-            assert check(nodes), "acknowledged increments were lost or doubled"
-        except BaseException:
-            for log in sorted(Path().glob("*.log")):
-                print(f"--- {log}", *log.read_text().splitlines()[-10:], sep="\n")
-            raise
-        finally:
-            for node in nodes.processes:
-                nodes.kill(node)
+        assert check(launcher), "acknowledged increments were lost or doubled"
 
 
 if __name__ == "__main__":

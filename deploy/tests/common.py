@@ -4,18 +4,23 @@ import itertools
 import json
 import os
 import re
-import socket
 import subprocess
+import sys
 import tempfile
 import textwrap
 import threading
 import time
 import tomllib
 import unittest
+from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
+
+import launcher
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = Path(os.environ["PACKAGES"])
@@ -46,15 +51,7 @@ def run(*words, **more):
 
 def until(what, look):
     """Returns the first true result of `look`. A failed command or connection counts as none."""
-    end, last = time.monotonic() + PATIENCE, None
-    while time.monotonic() < end:
-        try:
-            if found := look():
-                return found
-        except (AssertionError, OSError) as error:
-            last = error
-        time.sleep(0.2)
-    raise AssertionError(f"never: {what}; {last}")
+    return launcher.until(look, PATIENCE, 0.2, what=what, ignoring=(AssertionError, OSError))
 
 
 def get(url, timeout=5):
@@ -88,11 +85,10 @@ def until_now(script: str) -> str:
 
 
 def call(address, password, *words):
-    """Returns the first line of a node's reply."""
-    with socket.create_connection((address, 7001), timeout=5) as connection:
-        connection.sendall(f"AUTH {password}\r\n{' '.join(words)}\r\n".encode())
-        with connection.makefile() as replies:
-            return [replies.readline().strip() for _ in range(2)][1]
+    """Returns a node's reply as it came, without the end of its line."""
+    with closing(launcher.Connection(launcher.PORT, address, timeout=5)) as connection:
+        connection.raw_call("AUTH", password)
+        return connection.raw_call(*words).decode().strip()
 
 
 class Site(unittest.TestCase):
@@ -136,11 +132,8 @@ class Site(unittest.TestCase):
 
     def start(self, *words, **more):
         """Starts a process that ends with the test."""
-        log = self.enterContext((self.folder / f"{Path(words[0]).name}.log").open("a"))
-        process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **more)
-        self.addCleanup(process.wait)
-        self.addCleanup(process.kill)
-        return process
+        log = self.folder / f"{Path(words[0]).name}.log"
+        return self.enterContext(launcher.Process(*words, log=log, stdin=subprocess.DEVNULL, **more)).popen
 
     def start_s3(self, policy: dict | None = None) -> dict[str, str]:
         """Starts an S3 server, and returns the manual's variables for it. Their key has a policy, or all rights."""

@@ -8,16 +8,15 @@ Needs prometheus and redis-benchmark.
 
 import json
 import math
-import random
-import socket
-import subprocess
 import sys
-import tempfile
 import time
-from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import urlencode
 from urllib.request import ProxyHandler, build_opener
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
+
+from launcher import Launcher, forget_settings, until
 
 PANELS = {
     "Leader": "etcd_server_is_leader",
@@ -33,18 +32,6 @@ PHASE = 15  # seconds before the kill, until the restart, and after it
 WIDTH, HEIGHT = 230, 120
 
 
-def free_address():
-    """Returns a free address whose ports for peers and Sentinel are free, too."""
-    while True:
-        port = random.randrange(8000, 12000)
-        try:
-            for offset in 0, 10000, 20000:
-                socket.create_server(("127.0.0.1", port + offset)).close()
-            return f"127.0.0.1:{port}"
-        except OSError:
-            continue
-
-
 def ask(prometheus, path, **parameters):
     url = f"http://{prometheus}/api/v1/{path}?{urlencode(parameters)}"
     with build_opener(ProxyHandler({})).open(url) as response:
@@ -52,47 +39,30 @@ def ask(prometheus, path, **parameters):
 
 
 def await_leader(prometheus):
-    for _ in range(60):
-        try:
-            return ask(prometheus, "query", query="etcd_server_is_leader == 1")[0]["metric"]["node"]
-        except (OSError, IndexError):
-            time.sleep(1)
-    sys.exit("Prometheus sees no leader")
+    query = "etcd_server_is_leader == 1"
+    leaders = until(lambda: ask(prometheus, "query", query=query), 60, 1, what="Prometheus sees a leader")
+    return leaders[0]["metric"]["node"]
 
 
-def record(program, stack):
+def record(launcher):
     """Returns the time of the beginning, and the series of each panel."""
-    folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-    clients, http = ({node: free_address() for node in COLOURS} for _ in range(2))
-    prometheus = free_address()
-
-    def start(*command, env=None):
-        quiet = subprocess.DEVNULL
-        process = stack.enter_context(subprocess.Popen(command, env=env, stdout=quiet, stderr=quiet))
-        stack.callback(process.kill)
-        return process
-
-    def serve(node):
-        file = folder / f"cluster/n{node}.toml"
-        return start(program, "serve", "--config", file, env={"RAFT_HTTP_LISTEN": http[node]})
-
-    start(program, "init", folder / "cluster", "--members", ",".join(clients.values())).wait()
-    nodes = {node: serve(node) for node in COLOURS}
-    targets = [{"targets": [http[node]], "labels": {"node": node}} for node in nodes]
+    nodes = dict(zip(COLOURS, launcher.cluster(secret=True).nodes))
+    prometheus, targets = f"127.0.0.1:{launcher.port()}", []
+    for name, node in nodes.items():
+        http = node.environment["RAFT_HTTP_LISTEN"] = f"127.0.0.1:{launcher.port()}"
+        targets.append({"targets": [http], "labels": {"node": name}})
+        node.start()
     job = {"job_name": "raft", "scrape_interval": "1s", "static_configs": targets}
-    (folder / "scrape.yml").write_text(json.dumps({"scrape_configs": [job]}))
-    start("prometheus", f"--config.file={folder}/scrape.yml", f"--storage.tsdb.path={folder}/series",
-          f"--web.listen-address={prometheus}")
+    (launcher.directory / "scrape.yml").write_text(json.dumps({"scrape_configs": [job]}))
+    launcher.run("prometheus", "--config.file=scrape.yml", "--storage.tsdb.path=series",
+                 f"--web.listen-address={prometheus}")
     await_leader(prometheus)
-    for address in clients.values():
-        port = address.split(":")[1]
-        start("redis-benchmark", "-p", port, *"-c 1 -n 100000000 -r 100000 -t set".split())
+    for node in nodes.values():
+        launcher.run("redis-benchmark", "-p", node.port, *"-c 1 -n 100000000 -r 100000 -t set".split())
     begin = int(time.time())
     time.sleep(PHASE)
-    leader = await_leader(prometheus)
-    nodes[leader].kill()
-    time.sleep(PHASE)
-    serve(leader)
+    with nodes[await_leader(prometheus)].killed():
+        time.sleep(PHASE)
     time.sleep(PHASE)
     span = {"start": begin, "end": begin + 3 * PHASE, "step": 1}
     return begin, [ask(prometheus, "query_range", query=query, **span) for query in PANELS.values()]
@@ -137,5 +107,6 @@ def draw(begin, panels):
 if __name__ == "__main__":
     if len(sys.argv) != 2 or not Path(sys.argv[1]).is_file():
         sys.exit(__doc__)
-    with ExitStack() as running:
-        draw(*record(Path(sys.argv[1]).resolve(), running))
+    forget_settings()
+    with Launcher(str(Path(sys.argv[1]).resolve()), parent=None) as launcher:
+        draw(*record(launcher))
