@@ -14,23 +14,24 @@ import contextlib
 import json
 import pickle
 import random
-import socket
 import statistics
-import subprocess
 import sys
-import tempfile
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from pathlib import Path
+from subprocess import PIPE
 from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 
 import pysyncobj
 import redis.asyncio
+from launcher import Launcher, Process
 
 import raft_library as raft
-from raft_library._cluster import reserve_port
 
 IN_FLIGHT = 10_000
 SECONDS = 1.0
@@ -317,24 +318,25 @@ def serve(system: str, address: str, members: list[str], directory: str) -> None
         print(json.dumps(getattr(worker, method)(*arguments)), flush=True)
 
 
-class Cluster:
+class Cluster(Launcher):
     """Three processes of one system."""
 
-    def __init__(self, system: str, members: list[str], directory: str) -> None:
-        self.arguments = [[system, address, members, directory] for address in members]
-        self.nodes = [self.spawn(number) for number in range(3)]
+    def __init__(self, system: str, parent: str) -> None:
+        super().__init__(parent=parent)
+        members = [node.address for node in self.place(system)]
+        self.arguments = [[system, address, members, str(self.directory)] for address in members]
+        self.nodes = [self.start(number) for number in range(3)]
 
-    def spawn(self, number: int) -> subprocess.Popen[str]:
+    def start(self, number: int) -> Process:
         """Start a node."""
-        command = [sys.executable, __file__, "--serve", json.dumps(self.arguments[number])]
-        return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        words = [sys.executable, __file__, "--serve", json.dumps(self.arguments[number])]
+        return self.run(*words, stdin=PIPE, stdout=PIPE, stderr=None)
 
     def ask(self, number: int, method: str, *arguments: object) -> Any:
         """Call a method of a node's `Worker`."""
         node = self.nodes[number % 3]
-        assert node.stdin and node.stdout
-        print(json.dumps([method, *arguments]), file=node.stdin, flush=True)
-        return json.loads(node.stdout.readline())
+        node.send(json.dumps([method, *arguments]))
+        return json.loads(node.receive())
 
     def leader(self) -> int:
         """Wait until all nodes serve, and return the leader's number."""
@@ -350,45 +352,10 @@ class Cluster:
         leader = self.leader()
         time.sleep(0.5)
         start = time.monotonic()
-        self.kill(leader)
+        self.nodes[leader].kill()
         took: float = self.ask(leader + 1, "call") - start
-        self.nodes[leader] = self.spawn(leader)
+        self.nodes[leader] = self.start(leader)
         return took * 1000
-
-    def kill(self, number: int) -> None:
-        """Kill a node with SIGKILL."""
-        with self.nodes[number] as node:
-            node.kill()
-
-
-@contextlib.contextmanager
-def cluster(system: str, parent: str) -> Iterator[Cluster]:
-    """Run a new cluster."""
-    with contextlib.ExitStack() as stack:
-        members = [f"127.0.0.1:{stack.enter_context(reserve_port())}" for _ in range(3)]
-        nodes = Cluster(
-            system, members, stack.enter_context(tempfile.TemporaryDirectory(dir=parent))
-        )
-        for number in range(3):
-            stack.callback(nodes.kill, number)
-        yield nodes
-
-
-@contextlib.contextmanager
-def synced_redis(parent: str) -> Iterator[int]:
-    """Run a Redis that syncs each write, and return its port."""
-    with reserve_port() as port, tempfile.TemporaryDirectory(dir=parent) as directory:
-        options = f"--port {port} --bind 127.0.0.1 --appendonly yes --appendfsync always".split()
-        command = ["redis-server", *options, "--save", "", "--dir", directory]
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
-            try:
-                while server.poll() is None:
-                    with socket.socket() as probe:
-                        if probe.connect_ex(("127.0.0.1", port)) == 0:
-                            break
-                yield port
-            finally:
-                server.kill()
 
 
 def report(title: str, system: str, values: Sequence[float]) -> None:
@@ -399,7 +366,8 @@ def report(title: str, system: str, values: Sequence[float]) -> None:
 
 def measure_transactions(directory: str) -> None:
     """Compare transactions with those of Redis, and count the runs of those that conflict."""
-    with cluster(SYSTEMS[0], directory) as nodes, synced_redis(directory) as port:
+    with Cluster(SYSTEMS[0], directory) as nodes:
+        port = nodes.redis("--appendonly", "yes", "--appendfsync", "always").port
         measures = {
             "at the leader": lambda: nodes.ask(nodes.leader(), "transactions"),
             "at a follower": lambda: nodes.ask(nodes.leader() + 1, "transactions"),
@@ -419,11 +387,11 @@ def measure_transactions(directory: str) -> None:
 
 def measure_sizes(directory: str) -> None:
     """Time the calls beside small and large data, and the pause for a snapshot."""
-    with cluster(SYSTEMS[0], directory) as nodes:
+    with Cluster(SYSTEMS[0], directory) as nodes:
         small, large = (nodes.ask(nodes.leader(), "call_times", keys) for keys in (10, 200_000))
         for name in small:
             print(f"{name:36}{small[name]:8.2f} ms with 10 keys, {large[name]:8.2f} with 200,000")
-    with cluster(SYSTEMS[0], directory) as nodes:
+    with Cluster(SYSTEMS[0], directory) as nodes:
         leader = nodes.leader()
         term, state, pauses, pickling = nodes.ask(leader, "term"), rows(0, ROWS), [], []
         report("longest call while filling, ms", SYSTEMS[0], [nodes.ask(leader, "fill")])
@@ -440,7 +408,7 @@ def measure_sizes(directory: str) -> None:
 def compare(directory: str) -> None:
     """Compare the calls of a class with those of PySyncObj."""
     with contextlib.ExitStack() as stack:
-        clusters = {system: stack.enter_context(cluster(system, directory)) for system in SYSTEMS}
+        clusters = {system: stack.enter_context(Cluster(system, directory)) for system in SYSTEMS}
 
         def show(
             title: str,

@@ -3,17 +3,19 @@
 PYTHONSAFEPATH=1 python write_costs.py DIRECTORY
 """
 
-import contextlib
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable
+from pathlib import Path
+from subprocess import PIPE
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
+
+from launcher import Launcher, Process, until
 
 import raft_library as raft
 
-MEMBERS = [f"127.0.0.1:{21_310 + number}" for number in range(3)]
 CALLS = 10_000
 SECONDS = 3
 
@@ -36,11 +38,11 @@ class Counters(raft.Replicated, name="counters"):
         return self.by_key[0]
 
 
-def start(directory: str, number: int, leader: int) -> raft.Node[Counters]:
+def start(directory: str, number: int, leader: int, members: list[str]) -> raft.Node[Counters]:
     """Start one of the nodes."""
     data, settings = f"{directory}/{number}", {"node.priority": int(number == leader)}
     return raft.start(
-        Counters, address=MEMBERS[number], members=MEMBERS, data=data, settings=settings
+        Counters, address=members[number], members=members, data=data, settings=settings
     )
 
 
@@ -63,22 +65,22 @@ def measure(node: raft.Node[Counters], where: str) -> None:
     print(f"at {where}: {rate:.0f} writes/s; a write takes {write:.0f} µs, a read {read:.0f} µs")
 
 
-def main(directory: str) -> None:
-    """Measure at the leader, and then at a follower."""
-    for leader, where in enumerate(["the leader", "a follower"]):
-        with tempfile.TemporaryDirectory(dir=directory) as data, contextlib.ExitStack() as stack:
-            for number in 1, 2:
-                command = [sys.executable, __file__, data, str(number), str(leader)]
-                stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE))
-            node = stack.enter_context(start(data, 0, leader))
-            while not ((status := node.status()) and status.leader == MEMBERS[leader]):
-                time.sleep(0.05)
+def run(directory: str, leader: int, where: str) -> None:
+    """Measure at the first node of a new cluster."""
+    with Launcher(parent=directory) as launcher:
+        data, members = str(launcher.directory), [it.address for it in launcher.place("node")]
+        for number in 1, 2:
+            words = [sys.executable, __file__, data, number, leader, *members]
+            launcher.tools.append(Process(*words, stdin=PIPE))
+        with start(data, 0, leader, members) as node:
+            until(lambda: (status := node.status()) and status.leader == members[leader])
             measure(node, where)
 
 
 if __name__ == "__main__":
     if len(sys.argv) == 2:
-        main(sys.argv[1])
+        for leader, where in enumerate(["the leader", "a follower"]):
+            run(sys.argv[1], leader, where)
     else:
-        with start(sys.argv[1], int(sys.argv[2]), int(sys.argv[3])):
+        with start(sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:]):
             sys.stdin.read()

@@ -5,16 +5,20 @@ import os
 import subprocess
 import sys
 import textwrap
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "tools"))
+
+import launcher
+
 import raft_library as raft
-from raft_library._cluster import program, reserve_port
+from raft_library._cluster import program
 
 T = TypeVar("T", bound=raft.Replicated)
 V = TypeVar("V")
+Process = launcher.Process
 
 # Time limit for any step, in seconds; long enough for a busy machine.
 TIMEOUT = 60
@@ -22,11 +26,7 @@ TIMEOUT = 60
 
 def until(look: Callable[[], V | None]) -> V:
     """Call `look` until it returns something true."""
-    end = time.monotonic() + TIMEOUT
-    while not (found := look()):
-        assert time.monotonic() < end, "the condition never held"
-        time.sleep(0.02)
-    return found
+    return launcher.until(look, TIMEOUT, 0.02, ignoring=())
 
 
 def status(node: raft.Node[Any]) -> raft.Status:
@@ -38,44 +38,13 @@ def leader_first(nodes: list[raft.Node[T]]) -> list[raft.Node[T]]:
     return [leader, *(node for node in nodes if node is not leader)]
 
 
-class Process:
-    """A Python program whose output goes to a file."""
-
-    def __init__(self, code: str, output: Path, arguments: list[str]) -> None:
-        self._output = output
-        with output.open("w") as file:
-            self.popen = subprocess.Popen(
-                [sys.executable, "-u", "-c", code, *arguments],
-                cwd=output.parent,
-                env=os.environ | {"PYTHONPATH": str(Path(__file__).parent)},
-                stdin=subprocess.PIPE,
-                stdout=file,
-                stderr=file,
-            )
-
-    def output(self) -> str:
-        return self._output.read_text()
-
-    def expect(self, text: str) -> None:
-        with contextlib.suppress(AssertionError):
-            until(lambda: text in self.output() or self.popen.poll() is not None)
-        assert text in self.output(), f"{text!r} is not in:\n{self.output()}"
-
-    def wait(self) -> int:
-        return self.popen.wait(TIMEOUT)
-
-    def kill(self) -> None:
-        with self.popen:
-            self.popen.kill()
-
-
 class Site:
     """Room for four nodes, numbered from 0, of which the first `size` are the members."""
 
     def __init__(self, directory: Path, stack: contextlib.ExitStack) -> None:
         self.directory = directory
         self.size = 1
-        self.ports = [stack.enter_context(reserve_port()) for _ in range(4)]
+        self.ports = [launcher.claim_port(stack) for _ in range(4)]
         self.addresses = [f"127.0.0.1:{port}" for port in self.ports]
         self._stack = stack
         self._runs = 0
@@ -101,9 +70,12 @@ class Site:
 
     def run(self, code: str, *arguments: str) -> Process:
         self._runs += 1
-        process = Process(code, self.directory / f"output{self._runs}", list(arguments))
-        self._stack.callback(process.kill)
-        return process
+        words, log = [sys.executable, "-u", "-c", code], self.directory / f"output{self._runs}"
+        path = {"PYTHONPATH": str(Path(__file__).parent)}
+        process = Process(
+            *words, *arguments, log=log, variables=path, cwd=self.directory, stdin=subprocess.PIPE
+        )
+        return self._stack.enter_context(process)
 
     def spawn(self, code: str, number: int = 0, **options: Any) -> Process:
         """Run code in another process, in which `node` is a ready node of `apps.Store`."""
