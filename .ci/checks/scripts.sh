@@ -8,6 +8,6 @@ lint_python .ci
 target/linters/bin/python -m mypy --strict --cache-dir target/mypy .ci/*.py
 lint_python behavioral_tests/deploys
 target/linters/bin/mypy --strict --cache-dir target/mypy behavioral_tests/deploys/run.py
-lint_python tools/benches
-target/linters/bin/mypy --strict --cache-dir target/mypy tools/benches/{launcher,run}.py
+lint_python tools
+target/linters/bin/mypy --strict --cache-dir target/mypy tools/launcher tools/benches/run.py
 target/linters/bin/ruff check --no-cache behavioral_tests

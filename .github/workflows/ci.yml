@@ -18,15 +18,6 @@ concurrency:
 
 jobs:
   gate:
-    name: ${{ matrix.checks }}
-    strategy:
-      fail-fast: false
-      matrix:
-        include:
-          - { cache: lints, checks: format markdown scripts licences book lints }
-          - { cache: tests, checks: tests simulator }
-          - { cache: tests, checks: slow_tests }
-          - { cache: tests, checks: shapes_sample comparison upgrades operator deploys }
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container: &container
@@ -47,63 +38,33 @@ jobs:
           fetch-depth: 0 # the upgrade tests build the released versions
           persist-credentials: false
       - uses: ./.github/actions/setup
-        with:
-          cache: ${{ matrix.cache }}
-      - run: .ci/run ${{ matrix.checks }}
+      - run: .ci/run
 
-  slow:
-    name: ${{ matrix.checks }}
+  list:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      checks: ${{ steps.list.outputs.checks }}
+    steps:
+      - *checkout
+      - id: list
+        run: echo "checks=$(.ci/run list | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  night:
+    name: ${{ matrix.check }}
+    needs: list
     strategy:
       fail-fast: false
       matrix:
-        checks:
-          - advisories macos rustdoc fuzz
-          - worlds seeds other_packages crosscheck
-          - embedded releases programs newer
-          - shapes
-          - browser learn
-          - faults soak mixed sharding instructions
-          - deploy
-          - defects
-          - portable examples features languages wheel
-          - platforms
+        check: ${{ fromJSON(needs.list.outputs.checks) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     container: *container
     steps:
       - *checkout
       - uses: ./.github/actions/setup
-        with:
-          cache: tests
-      - run: .ci/run ${{ matrix.checks }}
-
-  new-seeds:
-    if: github.event_name == 'schedule'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    container: *container
-    steps:
-      - *checkout
-      - uses: ./.github/actions/setup
-        with:
-          cache: tests
-
-      - name: Chaos on a release build
-        run: |
-          cargo test --locked --no-run
-          cargo build --locked --release --bin raft
-          target/debug/chaos --minutes 3 --nodes 5 --raft "$PWD/target/release/raft"
-
-      # Each night has seeds of its own.
-      - name: An hour of the random operator
-        shell: bash
-        run: |
-          source .ci/helpers.sh
-          released=
-          find_released "$(newest_release)"
-          target/debug/random_operator --raft target/release/raft --release "$released/$(newest_release)/raft" \
-            --seeds "${GITHUB_RUN_NUMBER}0000..${GITHUB_RUN_NUMBER}9999" --minutes 60 --jobs 6
+      - run: .ci/run night ${{ matrix.check }}
 
   # To publish the book, set the repository's variable PUBLISH_BOOK to true, and the source of its Pages to GitHub Actions.
   book:

@@ -1,11 +1,6 @@
 name: Set up
 description: Prepares the container for .ci/run, and restores the caches.
 
-inputs:
-  cache:
-    description: The name of the cache of compiled dependencies. Jobs that build the same should share it.
-    required: true
-
 runs:
   using: composite
   steps:
@@ -27,10 +22,10 @@ runs:
 
     - uses: Swatinem/rust-cache@v2
       with:
-        shared-key: ${{ inputs.cache }}
+        shared-key: gate
         save-if: ${{ github.event_name == 'push' }}
 
-    # The released versions never change, and each takes minutes to build.
+    # The released program never changes, and takes minutes to build.
     - uses: actions/cache@v5
       with:
         path: target/released/*/raft
