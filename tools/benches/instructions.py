@@ -16,6 +16,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 from launcher import Connection, Launcher, Server, output, until
@@ -94,23 +95,12 @@ class Cluster:
             ]
             node.start()
 
-        def first(candidates: list[Server], command: str, reply: str) -> Server:
-            """Waits for a node that gives this reply."""
-            cli = launcher.raft, "cli", "--at"
-            return until(
-                lambda: next(
-                    (
-                        it
-                        for it in candidates
-                        if reply in output(*cli, it.address, *command.split())
-                    ),
-                    None,
-                )
-            )
+        def says(reply: str, command: str, node: Server) -> bool:
+            return reply in node.cli(launcher.raft, *command.split())
 
         for node in nodes:
-            first([node], "set a b", "OK")
-        self.leader = first(nodes, "role", "master")
+            until(partial(says, "OK", "set a b", node))
+        self.leader = until(lambda: next(filter(partial(says, "master", "role"), nodes), None))
         self.followers = [node for node in nodes if node is not self.leader]
         self.clients = {
             node.name: [Connection(node.port) for _ in range(CLIENTS)]

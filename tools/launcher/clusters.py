@@ -36,15 +36,7 @@ class RaftCluster(Cluster):
     def leads(self, node: Server) -> bool:
         """Whether the node is the leader, and all nodes are healthy."""
         if node.client_variables:
-            info = output(
-                self.program,
-                "cli",
-                "--at",
-                node.address,
-                "info",
-                "raft",
-                variables=node.client_variables,
-            )
+            info = node.cli(self.program, "info", "raft")
         else:
             info = node.connect().text("INFO raft")
         survives = (len(self.nodes) - 1) // 2
@@ -62,16 +54,10 @@ class RaftCluster(Cluster):
 
     def transfer(self, node: Server) -> Server:
         """Makes this node the leader."""
+        words = self.program, "transfer", self.nodes.index(node) + 1, "--at", node.address
 
         def has_taken_over() -> Server:
-            output(
-                self.program,
-                "transfer",
-                self.nodes.index(node) + 1,
-                "--at",
-                node.address,
-                check=True,
-            )
+            output(*words, check=True)
             return node
 
         return until(has_taken_over)

@@ -166,20 +166,13 @@ class Launcher(contextlib.ExitStack):
         command = redis_command(program, 0 if tls else server.port, *settings)
         if tls:
             certificate, key, ca = self.certificate("redis")
-            command += [
-                "--tls-port",
-                server.port,
-                "--tls-cert-file",
-                certificate,
-                "--tls-key-file",
-                key,
-            ]
-            command += ["--tls-ca-cert-file", ca, "--tls-auth-clients", "no"]
+            command += ["--tls-port", server.port, "--tls-auth-clients", "no"]
+            command += ["--tls-cert-file", certificate, "--tls-key-file", key]
+            command += ["--tls-ca-cert-file", ca]
             server.client_variables = {"RAFT_CACERT": str(ca)}
         self.add(server, command).start()
         if tls:
-            ask = self.raft, "cli", "--at", server.address, "role"
-            until(lambda: "master" in output(*ask, variables=server.client_variables))
+            until(lambda: "master" in server.cli(self.raft, "role"))
         else:
             until(lambda: b"master" in server.connect().raw_call("role"))
         return server

@@ -168,6 +168,10 @@ class Server:
     def connect(self, timeout: float | None = None) -> Connection:
         return Connection(self.port, self.host, timeout)
 
+    def cli(self, raft: str, *words: object) -> str:
+        """Returns what `raft cli` prints for a command, which may fail. It can use TLS."""
+        return output(raft, "cli", "--at", self.address, *words, variables=self.client_variables)
+
     def log(self) -> str:
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
