@@ -107,7 +107,9 @@ fn directories_of_released_versions_answer_as_they_did() {
         let address = ports.address(0);
         let mut node = serve(&file, address);
         check_answers(&version, address);
-        assert_eq!(level(address), Level::OLDEST_SERVED.0);
+        let is_0_6_0 = version.ends_with("0c02839d");
+        let at_first = if is_0_6_0 { Level::FOURTEENTH } else { Level::OLDEST_SERVED };
+        assert_eq!(level(address), at_first.0);
         let upgraded = upgrade(address);
         assert!(upgraded.status.success(), "{}", said(&upgraded));
         assert_eq!(level(address), Level::NEWEST.0, "{}", said(&upgraded));

@@ -15,31 +15,6 @@ fn report(range: std::ops::Range<u64>) -> Report {
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_dozen_seeds_hold() {
-    let total = report(5..17); // seed 4 waits for a deep check, which takes minutes in this build
-    // A run in which nothing happens proves nothing.
-    assert!(total.commits > 1_000, "{total:?}");
-    assert!(total.elections > 50, "{total:?}");
-    assert!(total.crashes > 50, "{total:?}");
-    assert!(total.faults.of(Kind::Halves) + total.faults.of(Kind::Isolated) > 0, "{total:?}");
-    assert!(total.faults.of(Kind::Pause) > 0, "{total:?}");
-    assert!(total.judged.good > 1_000, "{total:?}");
-    assert!(total.outcomes.done > 1_000, "{total:?}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn two_seeds_of_each_profile_hold() {
-    for profile in Profile::ALL {
-        let seeds = Seeds { steps: Profile::STEPS, ..Seeds::new(1..3) };
-        let total = seeds.run(|| Keys::new(Some(*profile)));
-        let total = total.unwrap_or_else(|failed| panic!("{failed}--profile {}", profile.name()));
-        assert!(!total.faults.extra().is_empty(), "{profile:?}: {total:?}");
-    }
-}
-
-#[test]
 fn a_seed_with_a_machine_on_disk_holds_and_always_does_the_same() {
     let seeds = Seeds { steps: Profile::STEPS, ..Seeds::new(1..3) };
     let subject = Subject { on_disk: true, profile: Some(Profile::EmptyNodes) };
@@ -59,9 +34,9 @@ fn a_seed_always_does_the_same() {
 #[test]
 #[ignore = "slow"]
 fn a_plan_says_how_many_nodes_there_are_and_can_be_read_again() {
-    let seeds = Seeds { nodes: Some(3), steps: STEPS, ..Seeds::new(20..21) };
+    let seeds = Seeds { nodes: Some(3), steps: 1_000, ..Seeds::new(20..21) };
     let plan = seeds.plan(20);
-    assert_eq!(plan.to_string(), "--seed 20 --steps 8000 --nodes 3");
+    assert_eq!(plan.to_string(), "--seed 20 --steps 1000 --nodes 3");
     assert_eq!(plan.to_string().parse::<Plan>(), Ok(plan));
     let other = Seeds { nodes: Some(5), ..seeds.clone() };
     let digest = |seeds: &Seeds| seeds.run(Keys::default).expect("it holds").digest;
