@@ -1,5 +1,5 @@
 //! Compares what came after Redis 7.0 with servers that have it: Redis 7.4, the newest Redis and
-//! the newest Valkey. `.ci/run remaining_tests` installs them and runs this.
+//! the newest Valkey. `.ci/run slow_tests` installs them and runs this.
 
 use std::collections::BTreeSet;
 
