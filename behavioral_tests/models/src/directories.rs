@@ -20,11 +20,10 @@
 //! are sent again after a loss, messages of a lower term than their receiver's, and liveness.
 
 mod cluster;
-mod process;
 mod scenarios;
 
 use self::cluster::Cluster;
-use self::scenarios::{SCENARIOS, Scenario};
+use self::scenarios::SCENARIOS;
 use crate::scenario::Exploration;
 
 pub(crate) fn explorations() -> impl Iterator<Item = Exploration> {

@@ -59,17 +59,20 @@
 //! `prelude` (preludes) · [`explore`] · [`script`] (writes a path as a golden script).
 //!
 //! There are no settings for snapshots. Replaced data directories and witnesses need longer paths,
-//! and have models with larger steps: [`directories`] and [`witnesses`]. [`takeovers`] explores
-//! the decisions of a forced takeover instead of the rules. [`scenario`] explores all three.
+//! and have models with larger steps: [`directories`] and [`witnesses`]. These share `process` (a
+//! node) and `commits` (checks). [`takeovers`] explores the decisions of a forced takeover instead
+//! of the rules. [`scenario`] explores all three.
 
 pub mod action;
 mod checks;
+mod commits;
 mod digest;
 pub mod directories;
 mod explore;
 pub mod marks;
 mod node;
 mod prelude;
+mod process;
 mod quiet;
 mod quorums;
 mod requests;

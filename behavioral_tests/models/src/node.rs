@@ -10,7 +10,7 @@ use states::{
     Write,
 };
 
-use crate::digest::hasher;
+use crate::digest::{hash_raft, hasher};
 use crate::settings::Setting;
 
 /// A message on its way: receiver, sender's term, content.
@@ -116,14 +116,8 @@ impl Node {
     pub(crate) fn turn(&self, input: Input) -> (Node, Effects, bool) {
         let (mut raft, mut jobs) = (self.raft.clone(), self.jobs.clone());
         let (disk, clock) = (Arc::clone(&self.disk), self.clock);
-        let election = raft.replica.config.election;
-        if let Some(timeout) = self.timeout.filter(|_| self.leads() && !is_election(&input)) {
-            raft.replica.config.election = timeout;
-        }
-        raft.begin_turn(clock, WallTime(0));
-        raft.step(input);
-        let mut effects = raft.finish_turn();
-        raft.replica.config.election = election;
+        let timeout = self.timeout.filter(|_| self.leads() && !is_election(&input));
+        let mut effects = turn(&mut raft, clock, timeout, input);
         for (_, _, message) in &mut effects.immediate_messages {
             if let Message::Heartbeat(heartbeat) = message {
                 heartbeat.log_time = LogTime(0); // no rule here depends on it
@@ -169,9 +163,7 @@ impl Node {
     /// equals the hard state after every turn.
     fn sealed(mut self) -> Node {
         let mut hasher = hasher();
-        let replica = &self.raft.replica;
-        (self.raft.state(), replica.hard_state(), replica.log()).hash(&mut hasher);
-        (replica.commit_index(), replica.match_index()).hash(&mut hasher);
+        hash_raft(&self.raft, &mut hasher);
         (&self.disk, &self.jobs, self.clock, self.starts).hash(&mut hasher);
         self.digest = hasher.finish();
         self.log = self
@@ -236,8 +228,19 @@ impl Node {
     }
 }
 
+/// Executes a turn with one input, and with this election timeout instead of the configured one.
+pub(crate) fn turn(raft: &mut Raft, clock: Time, timeout: Option<Micros>, input: Input) -> Effects {
+    let configured = raft.replica.config.election;
+    raft.replica.config.election = timeout.unwrap_or(configured);
+    raft.begin_turn(clock, WallTime(0));
+    raft.step(input);
+    let effects = raft.finish_turn();
+    raft.replica.config.election = configured;
+    effects
+}
+
 /// Whether the input is about who leads next.
-fn is_election(input: &Input) -> bool {
+pub(crate) fn is_election(input: &Input) -> bool {
     let asks = |message: &Message| matches!(message, Message::PreVote(_) | Message::RequestVote(_));
     match input {
         Input::Timeout => true,

@@ -22,12 +22,11 @@
 //! with one id.
 
 mod cluster;
-mod node;
 mod recovery;
 mod scenarios;
 
 use self::cluster::Cluster;
-use self::scenarios::{SCENARIOS, Scenario};
+use self::scenarios::SCENARIOS;
 use crate::scenario::Exploration;
 
 pub(crate) fn explorations() -> impl Iterator<Item = Exploration> {

@@ -61,8 +61,8 @@ fn the_way_to_a_broken_rule_is_a_script_with_the_same_trace() {
     }
 }
 
-/// `Node::sealed` cannot see private fields. If `Replica` gets another field, decide there whether
-/// two nodes can differ in it.
+/// `hash_raft` cannot see private fields. If `Replica` gets another field, decide there whether two
+/// nodes can differ in it.
 #[test]
 fn no_field_of_a_replica_is_forgotten_in_the_digest() {
     let cluster = rules::Cluster::new(3);

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use messages::{
-    Level, LogIndex, LogPosition, Membership, Message, NodeId, PreVote, PreVoteReply,
-    ReplyWithGeneration, Term,
+    Level, LogIndex, Membership, Message, NodeId, PreVote, PreVoteReply, ReplyWithGeneration, Term,
 };
-use states::{Input, RequestId, Role, Time};
+use states::{Decision, Input, RequestId, Role, Time};
 
-use super::Scenario;
-use super::process::Process;
+use super::scenarios::Scenario;
 use crate::action::GIVES_UP;
-use crate::node::Outgoing;
+use crate::commits::Commits;
+use crate::process::{Process, Sent, message};
 use crate::scenario::State;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -45,16 +44,15 @@ pub(super) struct Cluster {
     processes: Vec<Arc<Process>>,
     lives: Vec<Life>,
     /// Requests by sender and receiver, oldest first.
-    queues: BTreeMap<(usize, usize), Vec<Arc<Outgoing>>>,
+    queues: BTreeMap<(usize, usize), Vec<Arc<Sent>>>,
     /// Replies with their senders.
-    delayed: Vec<(usize, Arc<Outgoing>)>,
+    delayed: Vec<(usize, Arc<Sent>)>,
     /// What is left of the scenario's bounds.
     campaigns: usize,
     writes: u8,
     faults: u8,
     leaders: BTreeMap<Term, usize>,
-    /// Committed entries, each with the term in which it was committed first.
-    committed: Vec<(LogPosition, Term)>,
+    commits: Commits,
     broken: Option<String>,
 }
 
@@ -68,7 +66,7 @@ impl State for Cluster {
     fn new(scenario: &Scenario) -> Cluster {
         let process = |(place, id)| {
             let life = if scenario.is_replacement(place) { Life::Unborn } else { Life::Running };
-            (Arc::new(Process::new(scenario, place, id)), life)
+            (Arc::new(scenario.process(place, id)), life)
         };
         let (processes, lives) = scenario.ids().enumerate().map(process).unzip();
         let mut cluster = Cluster {
@@ -80,7 +78,7 @@ impl State for Cluster {
             writes: scenario.writes,
             faults: scenario.faults,
             leaders: BTreeMap::new(),
-            committed: Vec::new(),
+            commits: Commits::default(),
             broken: None,
         };
         cluster.perform(scenario, Action::Campaign(0));
@@ -133,7 +131,7 @@ impl State for Cluster {
             {
                 actions.push(Action::Campaign(place));
             }
-            if process.role() == Role::Leader {
+            if process.leads() {
                 let members = replica.membership();
                 let may_change = !scenario.next_voters.is_empty() && members.version == 0;
                 let may_roll_back = members.is_joint() && process.clock == Time(0);
@@ -154,8 +152,7 @@ impl Cluster {
         actions: &mut Vec<Action>,
     ) {
         let (sender, receiver) = (&self.processes[from], &self.processes[to]);
-        let leads =
-            sender.role() == Role::Leader && sender.replica().term() >= receiver.replica().term();
+        let leads = sender.leads() && sender.replica().term() >= receiver.replica().term();
         let is_queued = self.queues.contains_key(&(from, to));
         match self.lives[to] {
             Life::Stopped => {}
@@ -194,12 +191,13 @@ impl Cluster {
                 self.queues.remove(&(from, to));
             }
             Action::Arrive { reply, at } => {
-                let (from, reply) = &self.delayed[reply];
-                self.step(at, self.input(*from, reply));
+                let (_, reply) = &self.delayed[reply];
+                self.step(at, reply.1.clone());
             }
             Action::Restart(place) => {
                 self.faults -= 1;
-                self.processes[place] = Arc::new(self.processes[place].restarted());
+                let old = &self.processes[place];
+                self.processes[place] = Arc::new(old.restarted(old.seed + 1));
             }
             Action::Campaign(place) => self.campaign(place),
             Action::Write(place) => {
@@ -211,8 +209,7 @@ impl Cluster {
                 self.step(place, Input::ChangeMembership(RequestId(0), wanted.into()));
             }
             Action::RollBack(place) => {
-                self.process(place).clock = Time(0) + GIVES_UP;
-                let sent = self.process(place).idle();
+                let sent = self.act(place, |process, sent| process.wait(GIVES_UP, sent));
                 self.post(place, sent, None);
             }
         }
@@ -240,9 +237,8 @@ impl Cluster {
         let role = self.processes[from].role();
         let mut replies = [self.beat(from, to), self.deliver(from, to)].concat();
         while !replies.is_empty() {
-            for reply in replies {
-                let input = self.input(to, &reply);
-                let sent = self.process(from).turn(input);
+            for (_, reply) in replies {
+                let sent = self.turn(from, reply);
                 self.post(from, sent, Some(to));
             }
             if self.processes[from].role() != role {
@@ -253,19 +249,16 @@ impl Cluster {
     }
 
     /// Delivers a heartbeat if the sender leads. Returns the replies.
-    fn beat(&mut self, from: usize, to: usize) -> Vec<Outgoing> {
-        let sender = &self.processes[from];
-        let Some(message) = sender.heartbeat.clone() else { return Vec::new() };
-        let input = Input::Message { from: self.id(from), term: sender.replica().term(), message };
-        self.process(to).turn(input)
+    fn beat(&mut self, from: usize, to: usize) -> Vec<Sent> {
+        let heartbeat = self.processes[from].heartbeat.clone();
+        heartbeat.map_or_default(|heartbeat| self.turn(to, heartbeat))
     }
 
     /// Delivers a queue. Returns the replies.
-    fn deliver(&mut self, from: usize, to: usize) -> Vec<Outgoing> {
+    fn deliver(&mut self, from: usize, to: usize) -> Vec<Sent> {
         let mut replies = Vec::new();
         for request in self.queues.remove(&(from, to)).unwrap_or_default() {
-            let input = self.input(from, &request);
-            replies.extend(self.process(to).turn(input));
+            replies.extend(self.turn(to, request.1.clone()));
         }
         replies
     }
@@ -274,12 +267,14 @@ impl Cluster {
     fn campaign(&mut self, place: usize) {
         self.campaigns -= 1;
         self.queues.retain(|(from, _), _| *from != place);
-        let process = self.process(place);
-        if process.role() == Role::Leader {
-            process.turn(Input::Timeout); // it steps down
+        if self.processes[place].leads() {
+            self.turn(place, Input::Timeout); // it steps down
         }
-        for (from, term, request) in process.turn(Input::Timeout) {
-            let Message::PreVote(PreVote { proposed, round, .. }) = request else { continue };
+        for (from, request) in self.turn(place, Input::Timeout) {
+            let Input::Message { term, message: Message::PreVote(request), .. } = request else {
+                continue;
+            };
+            let PreVote { proposed, round, .. } = request;
             let reply = Message::PreVoteReply(PreVoteReply { proposed, granted: true, round });
             let stamped =
                 ReplyWithGeneration { generation: LogIndex(u64::MAX), reply: reply.into() };
@@ -291,15 +286,33 @@ impl Cluster {
     }
 
     fn step(&mut self, place: usize, input: Input) {
-        let sent = self.process(place).turn(input);
+        let sent = self.turn(place, input);
         self.post(place, sent, None);
     }
 
+    fn turn(&mut self, place: usize, input: Input) -> Vec<Sent> {
+        self.act(place, |process, sent| process.turn(input, sent))
+    }
+
+    /// Returns all that a process sends but heartbeats. A leader keeps its last one for exchanges.
+    fn act(&mut self, place: usize, act: impl FnOnce(&mut Process, &mut Vec<Sent>)) -> Vec<Sent> {
+        let (process, mut sent) = (Arc::make_mut(&mut self.processes[place]), Vec::new());
+        act(process, &mut sent);
+        let beats = sent.extract_if(.., |it| matches!(message(it), Some(Message::Heartbeat(_))));
+        if let Some((_, heartbeat)) = beats.last() {
+            process.heartbeat = Some(heartbeat);
+        }
+        if !process.leads() {
+            process.heartbeat = None;
+        }
+        sent
+    }
+
     /// Queues requests. Those for the id of a `partner` in an exchange reach no other process.
-    fn post(&mut self, from: usize, sent: Vec<Outgoing>, partner: Option<usize>) {
+    fn post(&mut self, from: usize, sent: Vec<Sent>, partner: Option<usize>) {
         for request in sent.into_iter().map(Arc::new) {
             // A leader reaches a replacement by its next heartbeat, but a candidate asks only once.
-            let waits = matches!(request.2, Message::RequestVote(_));
+            let waits = matches!(message(&request), Some(Message::RequestVote(_)));
             let partner = partner.filter(|partner| self.id(*partner) == request.0);
             for to in partner.map_or(0..self.lives.len(), |partner| partner..partner + 1) {
                 if self.id(to) == request.0 && (waits || self.lives[to] == Life::Running) {
@@ -313,11 +326,11 @@ impl Cluster {
 
     fn drop_obsolete(&mut self) {
         let Cluster { processes, lives, queues, delayed, .. } = self;
-        let reaches = |from: usize, to: usize, (id, term, _): &Outgoing| {
+        let reaches = |from: usize, to: usize, (id, input): &Sent| {
             let replica = processes[to].replica();
             ![lives[from], lives[to]].contains(&Life::Stopped)
                 && replica.id == *id
-                && replica.term() <= *term
+                && matches!(input, Input::Message { term, .. } if replica.term() <= *term)
         };
         queues.retain(|(from, to), queue| {
             queue.retain(|request| reaches(*from, *to, request));
@@ -328,39 +341,18 @@ impl Cluster {
 
     fn check(&mut self) -> Result<(), &'static str> {
         for process in &self.processes {
-            let replica = process.replica();
-            for (at, entry) in process.entries().take(replica.commit_index().0 as usize).enumerate()
-            {
-                match self.committed.get(at) {
-                    None => self.committed.push((entry.position, replica.term())),
-                    Some((position, _)) if *position == entry.position => {}
-                    Some(_) => return Err("two commits disagree"),
-                }
-            }
-            if process.is_contradicted {
+            self.commits.record(process.replica())?;
+            if process.impossible.contains(Decision::TWO_PASTS) {
                 return Err("a leader's log is rejected");
             }
         }
-        for (place, leader) in
-            self.processes.iter().enumerate().filter(|(_, it)| it.role() == Role::Leader)
-        {
-            let (term, log) = (leader.replica().term(), leader.replica().log());
-            if *self.leaders.entry(term).or_insert(place) != place {
+        for (place, leader) in self.processes.iter().enumerate().filter(|(_, it)| it.leads()) {
+            if *self.leaders.entry(leader.replica().term()).or_insert(place) != place {
                 return Err("two leaders in one term");
             }
-            if self
-                .committed
-                .iter()
-                .any(|(entry, since)| *since < term && !log.contains_position(*entry))
-            {
-                return Err("a leader lacks a committed entry");
-            }
+            self.commits.check_leader(leader.replica())?;
         }
         Ok(())
-    }
-
-    fn input(&self, from: usize, (_, term, message): &Outgoing) -> Input {
-        Input::Message { from: self.id(from), term: *term, message: message.clone() }
     }
 
     fn running(&self) -> impl Iterator<Item = usize> {
@@ -369,9 +361,5 @@ impl Cluster {
 
     fn id(&self, place: usize) -> NodeId {
         self.processes[place].replica().id
-    }
-
-    fn process(&mut self, place: usize) -> &mut Process {
-        Arc::make_mut(&mut self.processes[place])
     }
 }

@@ -1,8 +1,10 @@
 //! The scenarios and their bounds.
 
-use messages::Level;
+use messages::{Level, NodeId};
+use states::{Config, Input};
 
 use super::cluster::Action::{self, Delay, Exchange};
+use crate::process::{Directory, Process, Setup};
 
 /// A cluster, and the bounds of what happens to it.
 #[derive(Debug)]
@@ -37,6 +39,18 @@ impl Scenario {
     /// Returns the id of each process: the first directories, then the replacements.
     pub fn ids(&self) -> impl Iterator<Item = u64> {
         (1..=self.voters).chain(self.replaced.iter().copied())
+    }
+
+    /// Starts the process at this place.
+    pub fn process(&self, place: usize, id: u64) -> Process {
+        // A change needs members that were heard within the timeout.
+        let hears = |input: &Input| matches!(input, Input::ChangeMembership(..));
+        let setup =
+            Setup { id: NodeId(id), voters: self.voters, witness: None, disk_lags: false, hears };
+        let config = Config { first_level: self.level, ..Config::default() };
+        let empty = if self.hashed_ids { Directory::Blank } else { Directory::Lost };
+        let directory = if self.is_replacement(place) { empty } else { Directory::New };
+        Process::new(setup, config, (place as u64) << 8, directory)
     }
 
     pub fn is_replacement(&self, place: usize) -> bool {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use messages::{
-    Item, Learner, LogIndex, LogPosition, MemberRoles, Membership, Message, NodeId, Term,
+    Item, Learner, LogPosition, MemberRoles, Membership, Message, NodeId, PreVote, Round,
 };
 use states::{Input, Replica, RequestId, Role};
 
-use super::Scenario;
-use super::node::{Node, Sent};
 use super::recovery::Recovered;
-use super::scenarios::Bounds;
+use super::scenarios::{Bounds, Scenario};
+use crate::commits::Commits;
 use crate::node::TIMEOUT;
+use crate::process::{Process, Sent, message};
 use crate::scenario::State;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -33,12 +33,11 @@ pub(super) enum Action {
 
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct Cluster {
-    pub nodes: Vec<Arc<Node>>,
+    pub nodes: Vec<Arc<Process>>,
     /// Requests by sender and receiver, oldest first.
-    queues: BTreeMap<(u64, u64), Vec<Arc<Sent>>>,
+    queues: BTreeMap<(u64, u64), Vec<Arc<Input>>>,
     left: Bounds,
-    /// Committed entries, each with the term in which it was committed first.
-    pub committed: Vec<(LogPosition, Term)>,
+    pub commits: Commits,
     /// The members and their roles after the last committed entry.
     pub members: Arc<Membership>,
     pub roles: Arc<MemberRoles>,
@@ -56,23 +55,23 @@ impl State for Cluster {
     fn new(scenario: &Scenario) -> Cluster {
         let ids = 1..=scenario.voters + scenario.learners;
         let mut cluster = Cluster {
-            nodes: ids.clone().map(|id| Arc::new(Node::new(scenario, NodeId(id), 0))).collect(),
+            nodes: ids.clone().map(|id| Arc::new(scenario.process(id))).collect(),
             queues: BTreeMap::new(),
             left: scenario.bounds,
-            committed: Vec::new(),
+            commits: Commits::default(),
             members: Arc::default(),
             roles: Arc::default(),
             broken: None,
         };
         let everyone = Vec::from_iter(ids.clone());
         cluster.perform(scenario, Action::Campaign(1));
-        cluster.settle(scenario, &everyone);
+        cluster.settle(&everyone);
         if scenario.learners > 0 {
             let learner = |id| Learner { node: NodeId(id), joins: false, replaces: [].into() };
             let learners = ids.skip(scenario.voters as usize).map(learner).collect();
             let wanted = Membership { learners, ..Membership::clone(&cluster.members) };
-            cluster.step(scenario, 1, Input::ChangeMembership(RequestId(0), wanted.into()));
-            cluster.settle(scenario, &everyone);
+            cluster.step(1, Input::ChangeMembership(RequestId(0), wanted.into()));
+            cluster.settle(&everyone);
         }
         scenario.prelude.iter().for_each(|action| cluster.perform(scenario, *action));
         cluster.seal();
@@ -126,53 +125,46 @@ impl State for Cluster {
 impl Cluster {
     pub fn perform(&mut self, scenario: &Scenario, action: Action) {
         match action {
-            Action::Exchange(from, to) => self.exchange(scenario, from, to),
+            Action::Exchange(from, to) => self.exchange(from, to),
             Action::Campaign(id) => {
                 self.queues.retain(|(from, _), _| *from != id);
-                self.step(scenario, id, Input::Timeout);
+                self.step(id, Input::Timeout);
             }
             Action::Write(id) => {
                 let items = vec![Item::Command(Bytes::new())];
-                self.step(
-                    scenario,
-                    id,
-                    Input::Propose { id: RequestId(0), leader_term: None, items },
-                );
+                self.step(id, Input::Propose { id: RequestId(0), leader_term: None, items });
             }
-            Action::Sync(id) => self.act(id, |node, sent| node.sync(scenario, sent)),
-            Action::Wait(id) => {
-                self.node_mut(id).clock = self.node(id).clock + TIMEOUT;
-                self.step(scenario, id, Input::DiskSpaceChanged(self.replica(id).disk_space())); // no news
-            }
+            Action::Sync(id) => self.act(id, Process::sync),
+            Action::Wait(id) => self.act(id, |node, sent| node.wait(TIMEOUT, sent)),
             Action::Compact(id) => {
                 let index = self.replica(id).commit_index();
-                self.act(id, |node, sent| node.compact(scenario, index, sent));
+                self.act(id, |node, sent| node.compact(index, sent));
             }
             Action::Change(id) => {
                 let voters = scenario.next_voters.iter().copied().map(NodeId).collect();
                 let wanted =
                     Membership { voters, ..Membership::clone(self.replica(id).membership()) };
-                self.step(scenario, id, Input::ChangeMembership(RequestId(0), wanted.into()));
+                self.step(id, Input::ChangeMembership(RequestId(0), wanted.into()));
             }
-            Action::Restart(id) => *self.node_mut(id) = self.node(id).restarted(scenario),
-            Action::Empty(id) => *self.node_mut(id) = self.node(id).emptied(scenario),
+            Action::Restart(id) => *self.node_mut(id) = self.node(id).restarted(self.node(id).seed),
+            Action::Empty(id) => *self.node_mut(id) = self.node(id).emptied(),
         }
     }
 
     /// Returns the cluster after a restart of all nodes, in which all requests were lost.
-    pub fn restarted(&self, scenario: &Scenario) -> Cluster {
-        let nodes = self.nodes.iter().map(|node| Arc::new(node.restarted(scenario))).collect();
+    pub fn restarted(&self) -> Cluster {
+        let nodes = self.nodes.iter().map(|node| Arc::new(node.restarted(node.seed))).collect();
         Cluster { nodes, queues: BTreeMap::new(), ..self.clone() }
     }
 
     /// Lets these nodes sync and exchange messages until no request is left.
-    pub fn settle(&mut self, scenario: &Scenario, ids: &[u64]) {
+    pub fn settle(&mut self, ids: &[u64]) {
         let links = || ids.iter().flat_map(|from| ids.iter().map(|to| (*from, *to)));
         loop {
             for (from, to) in links() {
                 match from == to {
-                    true => self.perform(scenario, Action::Sync(from)),
-                    false => self.exchange(scenario, from, to),
+                    true => self.act(from, Process::sync),
+                    false => self.exchange(from, to),
                 }
             }
             let is_synced = ids.iter().all(|id| self.node(*id).unsynced.is_none());
@@ -182,71 +174,77 @@ impl Cluster {
         }
     }
 
-    fn exchange(&mut self, scenario: &Scenario, from: u64, to: u64) {
+    fn exchange(&mut self, from: u64, to: u64) {
         let role = self.node(from).role();
-        self.beat(scenario, from, to);
+        self.beat(from, to);
         let mut has_delivered = false;
         while let Some(queue) = self.queues.remove(&(from, to)) {
             has_delivered = true;
             let mut has_borrowed = false;
             for request in queue {
-                has_borrowed |= self.deliver(scenario, from, to, &request);
+                has_borrowed |= self.deliver(from, to, Arc::unwrap_or_clone(request));
             }
             if has_borrowed || self.node(from).role() != role {
                 return;
             }
         }
         if has_delivered {
-            self.beat(scenario, from, to);
+            self.beat(from, to);
         }
     }
 
-    fn beat(&mut self, scenario: &Scenario, from: u64, to: u64) {
-        if self.node(from).leads()
-            && let Some(heartbeat) = self.node(from).heartbeat(scenario, NodeId(to))
-        {
-            self.deliver(scenario, from, to, &heartbeat);
+    /// Delivers a heartbeat if the sender leads. It is the one with which a copy of the leader
+    /// answers a pre-vote, so that no new round begins.
+    fn beat(&mut self, from: u64, to: u64) {
+        if !self.node(from).leads() {
+            return;
+        }
+        let (term, mut sent) = (self.replica(from).term(), Vec::new());
+        let request = PreVote { proposed: term, last: LogPosition::ZERO, round: Round(0) };
+        let asks = Input::Message { from: NodeId(to), term, message: Message::PreVote(request) };
+        self.node(from).clone().turn_hearing(asks, true, &mut sent);
+        let is_beat =
+            |it: &Sent| it.0 == NodeId(to) && matches!(message(it), Some(Message::Heartbeat(_)));
+        if let Some((_, heartbeat)) = sent.into_iter().find(is_beat) {
+            self.deliver(from, to, heartbeat);
         }
     }
 
     /// Delivers a request, and the replies to it. Returns whether entries were lent.
-    fn deliver(&mut self, scenario: &Scenario, from: u64, to: u64, request: &Sent) -> bool {
+    fn deliver(&mut self, from: u64, to: u64, request: Input) -> bool {
         let mut sent = Vec::new();
-        self.node_mut(to).turn(scenario, input(from, request.clone()), &mut sent);
+        self.node_mut(to).turn(request, &mut sent);
         // A node that is asked to take over the leadership has requests of its own.
-        let is_reply = |(peer, it): &mut (NodeId, Sent)| {
-            peer.0 == from && !matches!(it, Sent::Message(_, Message::RequestVote(_)))
+        let is_reply = |it: &mut Sent| {
+            it.0 == NodeId(from) && !matches!(message(it), Some(Message::RequestVote(_)))
         };
         let replies = Vec::from_iter(sent.extract_if(.., is_reply));
         self.post(to, sent);
-        let mut lends = false;
-        for (_, reply) in replies {
-            lends |= matches!(reply, Sent::Message(_, Message::LentEntries(_)));
-            self.step(scenario, from, input(to, reply));
-        }
+        let lends = replies.iter().any(|it| matches!(message(it), Some(Message::LentEntries(_))));
+        replies.into_iter().for_each(|(_, reply)| self.step(from, reply));
         lends
     }
 
-    fn step(&mut self, scenario: &Scenario, id: u64, input: Input) {
-        self.act(id, |node, sent| node.turn(scenario, input, sent));
+    fn step(&mut self, id: u64, input: Input) {
+        self.act(id, |node, sent| node.turn(input, sent));
     }
 
-    fn act(&mut self, id: u64, act: impl FnOnce(&mut Node, &mut Vec<(NodeId, Sent)>)) {
+    fn act(&mut self, id: u64, act: impl FnOnce(&mut Process, &mut Vec<Sent>)) {
         let mut sent = Vec::new();
         act(self.node_mut(id), &mut sent);
         self.post(id, sent);
     }
 
     /// Queues the requests of a node that has just acted, and checks it.
-    fn post(&mut self, from: u64, sent: Vec<(NodeId, Sent)>) {
-        for (to, request) in sent {
-            if !matches!(request, Sent::Message(_, Message::Heartbeat(_))) {
-                let queue = self.queues.entry((from, to.0)).or_default();
+    fn post(&mut self, from: u64, sent: Vec<Sent>) {
+        for request in sent {
+            if !matches!(message(&request), Some(Message::Heartbeat(_))) {
+                let queue = self.queues.entry((from, request.0.0)).or_default();
                 // A newer request for a vote makes the earlier ones useless.
-                if let Sent::Message(_, Message::PreVote(_) | Message::RequestVote(_)) = request {
+                if let Some(Message::PreVote(_) | Message::RequestVote(_)) = message(&request) {
                     queue.clear();
                 }
-                queue.push(Arc::new(request));
+                queue.push(Arc::new(request.1));
             }
         }
         if let Err(why) = self.check(from) {
@@ -255,40 +253,31 @@ impl Cluster {
     }
 
     fn check(&mut self, id: u64) -> Result<(), &'static str> {
-        let node = Arc::clone(&self.nodes[id as usize - 1]);
+        let node = &self.nodes[id as usize - 1];
         let (replica, log) = (node.replica(), node.replica().log());
-        node.impossible.map_or(Ok(()), Err)?;
+        node.impossible.first().copied().map_or(Ok(()), Err)?;
         if replica.is_witness() && node.role() != Role::Follower {
             return Err("a witness stands for election");
         }
-        let holds =
-            |entry: LogPosition| entry.index < log.base().index || log.contains_position(entry);
-        let mut known = self.committed.iter();
-        if known.clone().any(|(entry, _)| entry.index <= replica.commit_index() && !holds(*entry)) {
-            return Err("two commits disagree");
+        let (known, commit) = (self.commits.last_index(), replica.commit_index());
+        self.commits.record(replica)?;
+        if node.leads() {
+            self.commits.check_leader(replica)?;
         }
-        if node.leads() && known.any(|(entry, since)| *since < replica.term() && !holds(*entry)) {
-            return Err("a leader lacks a committed entry");
-        }
-        for index in self.committed.len() as u64 + 1..=replica.commit_index().0 {
-            let index = LogIndex(index);
-            let term = log
-                .term_at(index)
-                .filter(|_| node.leads())
-                .ok_or("no leader has committed that")?;
-            self.committed.push((LogPosition { term, index }, replica.term()));
-            self.members = Arc::clone(log.membership_at(index));
-            self.roles = Arc::clone(log.roles_at(index));
+        if commit > known {
+            node.leads().ok_or("no leader has committed that")?;
+            self.members = Arc::clone(log.membership_at(commit));
+            self.roles = Arc::clone(log.roles_at(commit));
         }
         Ok(())
     }
 
     /// Computes the digests of the nodes that are not shared with the previous state.
     fn seal(&mut self) {
-        self.nodes.iter_mut().filter_map(Arc::get_mut).for_each(Node::seal);
+        self.nodes.iter_mut().filter_map(Arc::get_mut).for_each(Process::seal);
     }
 
-    pub fn node(&self, id: u64) -> &Node {
+    pub fn node(&self, id: u64) -> &Process {
         &self.nodes[id as usize - 1]
     }
 
@@ -296,15 +285,7 @@ impl Cluster {
         self.node(id).replica()
     }
 
-    fn node_mut(&mut self, id: u64) -> &mut Node {
+    fn node_mut(&mut self, id: u64) -> &mut Process {
         Arc::make_mut(&mut self.nodes[id as usize - 1])
-    }
-}
-
-fn input(from: u64, sent: Sent) -> Input {
-    let from = NodeId(from);
-    match sent {
-        Sent::Message(term, message) => Input::Message { from, term, message },
-        Sent::Snapshot(term, meta) => Input::SnapshotPart { from, term, meta, complete: true },
     }
 }

@@ -7,8 +7,8 @@ use std::sync::Mutex;
 use messages::{Level, Membership, NodeId};
 use states::Replica;
 
-use super::Scenario;
 use super::cluster::{Action, Cluster};
+use super::scenarios::Scenario;
 use crate::digest::hasher;
 
 /// Number of times that each node may stand, or wait as a leader, until the cluster has recovered.
@@ -22,12 +22,12 @@ impl Recovered {
     pub fn check(&self, scenario: &Scenario, cluster: &Cluster) -> Result<(), String> {
         let mut hasher = hasher();
         cluster.nodes.iter().for_each(|node| node.hash_disk(&mut hasher));
-        cluster.committed.hash(&mut hasher);
+        cluster.commits.hash(&mut hasher);
         let digest = hasher.finish();
         if self.0.lock().expect("no panic under it").contains(&digest) {
             return Ok(());
         }
-        let (restarted, quorums) = (cluster.restarted(scenario), smallest_quorums(cluster));
+        let (restarted, quorums) = (cluster.restarted(), smallest_quorums(cluster));
         for ids in &quorums {
             run(scenario, restarted.clone(), ids, |cluster, leader| {
                 let replica = cluster.replica(leader);
@@ -89,7 +89,7 @@ fn run(
     let leader = |cluster: &Cluster| ids.iter().copied().find(|id| cluster.node(*id).leads());
     for id in ids.iter().cycle().take(ROUNDS * ids.len()) {
         cluster.perform(scenario, leader(&cluster).map_or(Action::Campaign(*id), Action::Wait));
-        cluster.settle(scenario, ids);
+        cluster.settle(ids);
         cluster.broken.take().map_or(Ok(()), Err)?;
         if leader(&cluster).is_some_and(|leader| is_done(&cluster, leader)) {
             return Ok(());

@@ -1,9 +1,12 @@
 //! The scenarios and their bounds.
 
 use messages::{Level, NodeId, Term};
+use states::Config;
 
 use super::cluster::Action::{self, Campaign, Change, Exchange, Wait, Write};
 use super::cluster::Cluster;
+use crate::node::{TIMEOUT, is_election};
+use crate::process::{Directory, Process, Setup};
 
 /// A cluster, and the bounds of what happens to it.
 #[derive(Debug)]
@@ -53,6 +56,28 @@ impl Bounds {
             Action::Empty(_) => self.lost_disks -= 1,
             Action::Exchange(..) | Action::Sync(_) | Action::Change(_) => {}
         }
+    }
+}
+
+impl Scenario {
+    /// Starts a node of the new cluster.
+    pub fn process(&self, id: u64) -> Process {
+        let budget = (self.budget, self.abandons.then_some(TIMEOUT));
+        let setup = Setup {
+            id: NodeId(id),
+            voters: self.voters,
+            witness: self.witnesses.contains(&id).then_some(budget),
+            disk_lags: self.disks_lag,
+            hears: |input| !is_election(input),
+        };
+        let config = Config {
+            append_bytes: 1,
+            kept_bytes: 0,
+            pinned_bytes: 0,
+            first_level: self.level,
+            ..Config::default()
+        };
+        Process::new(setup, config, 0, Directory::New)
     }
 }
 
