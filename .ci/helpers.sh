@@ -42,11 +42,6 @@ build_optimized_program() {
     cargo build --locked --profile optimized -p raft -p raft-servers --features rustix/use-libc --bin raft
 }
 
-build_optimized_checkers() {
-    step "optimized build of the simulator and the models"
-    cargo build --locked --profile optimized -p behavioral_tests -p models --no-default-features --bin simulate --bin explore
-}
-
 install_nextest() {
     command -v cargo-nextest >/dev/null && return
     conda tools/nextest cargo-nextest=0.9.132
