@@ -1,5 +1,5 @@
 debian curl iproute2
-export CARGO_TARGET_DIR=$PWD/target/examples
+export CARGO_TARGET_DIR=$PWD/target/examples CARGO_INCREMENTAL=0
 manifest=(--manifest-path examples/Cargo.toml)
 
 step "format of the examples"

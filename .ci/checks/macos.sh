@@ -23,5 +23,5 @@ END
 chmod +x "$folder/cc" "$folder/ar"
 
 step "type check for macOS, which links nothing and compiles no C"
-env "PATH=$folder/rust/bin:$PATH" "TARGET_CC=$folder/cc" "TARGET_AR=$folder/ar" RUSTFLAGS="-D warnings" \
-    cargo check --locked --ignore-rust-version --workspace --all-targets --keep-going --target "$target" --target-dir "$folder"
+env "PATH=$folder/rust/bin:$PATH" "TARGET_CC=$folder/cc" "TARGET_AR=$folder/ar" RUSTFLAGS="-D warnings" CARGO_INCREMENTAL=0 \
+    cargo check --locked --ignore-rust-version --workspace "$(size --bins --all-targets)" --keep-going --target "$target" --target-dir "$folder"

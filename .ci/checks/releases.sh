@@ -13,7 +13,7 @@ rm -rf "$examples"
 mkdir -p "$examples"
 git archive "$(newest_release):examples" | tar -x --touch -C "$examples"
 sed -i 's|"\.\./raft/library"|"../../../raft/library"|' "$examples/Cargo.toml"
-cargo test --manifest-path "$examples/Cargo.toml" --target-dir target/examples
+CARGO_INCREMENTAL=0 cargo test --manifest-path "$examples/Cargo.toml" --target-dir target/examples
 
 if [ -x ../shared/released/check ]; then
     step "data, flags and users' programs of the released versions"
