@@ -30,6 +30,12 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 /// The end of the line that `raft --version` prints.
 pub const BUILD: &str = if cfg!(debug_assertions) { " (debug build)" } else { "" };
 
+/// Returns whether the program under test is a debug build, which `$TEST_RAFT` need not be.
+pub fn is_debug_build() -> bool {
+    let version = raft().arg("--version").output().expect("it runs").stdout;
+    String::from_utf8_lossy(&version).contains("debug build")
+}
+
 /// Returns the program under test. `$TEST_RAFT` names another one, such as a released version.
 pub fn program() -> String {
     std::env::var("TEST_RAFT").unwrap_or_else(|_| env!("CARGO_BIN_EXE_raft").to_owned())

@@ -12,7 +12,7 @@ use benchmark::Load;
 use benchmark::generator::{Generator, run_until};
 use serde_json::Value;
 
-use crate::common::raft;
+use crate::common::{is_debug_build, raft};
 
 /// Options for a short load from few clients.
 const SHORT: [&str; 8] = ["--time", "0.5", "--warm-up", "0.1", "--clients", "3", "--keys", "10"];
@@ -35,7 +35,7 @@ fn stdout(output: &Output) -> &str {
 fn stderr(output: &Output) -> &str {
     let text = std::str::from_utf8(&output.stderr).expect("text");
     let flagged = text.split_once("raft: warning: this is a debug build");
-    assert_eq!(flagged.is_some(), cfg!(debug_assertions) && output.status.success(), "{text}");
+    assert_eq!(flagged.is_some(), is_debug_build() && output.status.success(), "{text}");
     flagged.map_or(text, |(before, _)| before)
 }
 

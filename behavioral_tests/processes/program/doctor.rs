@@ -76,18 +76,18 @@ fn under_load(
     request: &[&str],
     check: impl FnOnce() -> String,
 ) -> String {
+    // Prepared once, or an optimized node would mostly wait for these unoptimized clients.
+    let requests = Vec::from_iter((0..1_000_usize.next_multiple_of(pipeline)).map(|number| {
+        Vec::from_iter(request.iter().map(|word| word.replace('#', &(number % 1_000).to_string())))
+    }));
     thread::scope(|scope| {
         let _running = Vec::from_iter((0..clients).map(|_| {
             let (mut client, (running, stop)) = (cluster.client(node), mpsc::channel::<()>());
             assert_eq!(client.call(&["client", "setname", "<b>\"job"]).expect("a reply"), ok());
-            let mut requests = (0..1_000).cycle().map(|number: u32| {
-                Vec::from_iter(request.iter().map(|word| word.replace('#', &number.to_string())))
-            });
+            let mut pipelines = requests.chunks(pipeline).cycle();
             scope.spawn(move || {
                 while stop.try_recv() == Err(TryRecvError::Empty) {
-                    client
-                        .send_all(&Vec::from_iter(requests.by_ref().take(pipeline)))
-                        .expect("sent");
+                    client.send_all(pipelines.next().expect("a cycle")).expect("sent");
                     (0..pipeline).for_each(|_| drop(client.receive().expect("a reply")));
                     thread::sleep(Duration::from_millis(if (2..MANY).contains(&clients) {
                         20

@@ -226,7 +226,12 @@ fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
     cluster.start(old);
     fill(&cluster, 20..21);
     cluster.start(complete);
-    cluster.log_where(complete, |line| line.contains("acknowledged writes that this node has"));
+    // Beside a witness, the stale leader usually steps down before it has sent any entries.
+    let may_lack_leader = Shape::current() == Shape::Witness;
+    cluster.log_where(complete, |line| {
+        line.contains("acknowledged writes that this node has")
+            || (may_lack_leader && line.contains("no leader"))
+    });
     assert!(cluster.client(complete).call(&["GET", "key19"]).expect("a reply").is_unavailable());
     cluster.kill(complete);
     let entries = cluster.entries(complete);
