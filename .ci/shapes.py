@@ -15,7 +15,9 @@ PROCESS_TESTS = "binary(processes)"
 
 def list_tests() -> list[str]:
     command = ["cargo", "nextest", "list", "--run-ignored=all", "--message-format=oneline"]
-    listed = subprocess.check_output([*command, "-E", PROCESS_TESTS], cwd=TABLE.parents[2], text=True)
+    listed = subprocess.check_output(
+        [*command, "-E", PROCESS_TESTS], cwd=TABLE.parents[2], text=True
+    )
     return [line.split()[-1] for line in listed.splitlines()]
 
 

@@ -1,4 +1,4 @@
 build
 
 step "all seeded defects"
-target/debug/mutations
+CARGO_INCREMENTAL=0 target/debug/mutations

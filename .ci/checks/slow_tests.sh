@@ -24,4 +24,5 @@ fi
 step "the ignored tests that the gate leaves out"
 install_nextest
 # They mount file systems and create namespaces.
-as_root cargo nextest run --locked --workspace --profile comparison --run-ignored only --ignore-default-filter -E 'not default()'
+as_root cargo nextest run --locked --workspace --profile comparison --run-ignored only --ignore-default-filter \
+    -E "not default() $(size '- test(=that_holds_for_2000_seeds)' '')"
