@@ -219,7 +219,11 @@ impl Deployment<'_> {
             this.compare(&status).map(|()| status)
         })??;
         let highest = status.members.iter().filter_map(|member| member.level).max();
-        self.has_old_level = self.runs_release() || Some(status.level) < highest;
+        self.has_old_level = Some(status.level) < highest;
+        if self.runs_release() {
+            self.level_of_release = Some(status.level);
+        }
+        self.is_at_level_of_release = self.level_of_release == Some(status.level);
         Ok(())
     }
 

@@ -100,8 +100,12 @@ pub struct Deployment<'a> {
     pub application: Application,
     /// The ID of the cluster that must serve.
     pub cluster: String,
-    /// Whether the cluster's level is below the highest of the program under test.
+    /// Whether the cluster's level is below the highest that one of its nodes supports.
     pub has_old_level: bool,
+    /// The level at which the last release has run the cluster, if it has.
+    pub level_of_release: Option<u32>,
+    /// Whether the cluster is still at that level, so that the last release can run it again.
+    pub is_at_level_of_release: bool,
     /// Whether the present step stops the cluster by design.
     pub expects_outage: bool,
     pub backups: Vec<Backup>,
@@ -129,7 +133,9 @@ impl<'a> Deployment<'a> {
             application: Application::new(login.clone()),
             login,
             cluster: String::new(),
-            has_old_level: shape.is_from_release,
+            has_old_level: false,
+            level_of_release: None,
+            is_at_level_of_release: shape.is_from_release,
             expects_outage: false,
             backups: Vec::new(),
             archiver: None,

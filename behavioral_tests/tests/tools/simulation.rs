@@ -3,7 +3,7 @@
 use behavioral_tests::keys::Keys;
 use behavioral_tests::subject::Subject;
 use library::simulation::{
-    Failed, Kind, MIN_SEEDS_FOR_COVERAGE, Mark, Named, Plan, Profile, Report, Seeds,
+    Failed, Kind, MIN_SEEDS_FOR_COVERAGE, Mark, Plan, Profile, Report, Seeds,
 };
 
 /// Number of inputs that the servers of each seed take.

@@ -34,8 +34,6 @@ pub struct Backup {
     /// The name of each member, and whether it voted.
     pub roles: Vec<(String, bool)>,
     pub password: Option<String>,
-    /// Whether the cluster was below the newest level, at which a restore then starts too.
-    pub has_old_level: bool,
 }
 
 /// The service `raft-archive`, which is active on one host.
@@ -105,7 +103,6 @@ impl Deployment<'_> {
             cluster: self.cluster.clone(),
             roles: self.members().into_iter().map(role).collect(),
             password: self.credentials.password.clone(),
-            has_old_level: self.has_old_level,
         }
     }
 

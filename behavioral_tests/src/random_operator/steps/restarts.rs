@@ -27,11 +27,12 @@ impl Deployment<'_> {
     }
 
     pub(super) fn can_roll_back(&self) -> bool {
-        self.has_old_level && self.with_release().len() < self.members().len()
+        self.is_at_level_of_release && self.with_release().len() < self.members().len()
     }
 
+    /// The manual ends each upgrade with this step, also if the new version has no higher level.
     pub(super) fn can_raise_level(&self) -> bool {
-        self.has_old_level
+        self.is_at_level_of_release
     }
 
     pub(super) fn has_password(&self) -> bool {
@@ -133,9 +134,6 @@ impl Deployment<'_> {
 
     /// "Rotate the password".
     pub(super) fn rotate_password(&mut self) -> Result<()> {
-        if self.has_old_level {
-            self.raise_level()?;
-        }
         let new = self.credentials.generate();
         self.insist_anywhere(&format!("cli acl setuser default >{new}"))?;
         let old = self.credentials.password.replace(new.clone()).context("no password")?;

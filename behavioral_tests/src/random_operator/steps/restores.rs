@@ -286,8 +286,7 @@ impl Deployment<'_> {
             && backup.password != self.credentials.password
         {
             // The users are those of the backup. This is "Locked out" of docs/security.md.
-            let reset = if backup.has_old_level { "" } else { "resetpass " };
-            let rules = format!("on {reset}>{password} ~* &* +@all");
+            let rules = format!("on resetpass >{password} ~* &* +@all");
             self.insist_anywhere(&format!("cli acl setuser default {rules}"))?;
         }
         Ok(())
