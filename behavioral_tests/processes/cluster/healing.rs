@@ -146,19 +146,17 @@ fn a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost() {
 #[cfg_attr(target_os = "linux", ignore = "slow")]
 fn a_backup_of_flipped_memory_is_taken_again_from_another_node() {
     let mut cluster = filled(3, &[]);
-    let [_, wrong, _] = cluster.roles();
+    let [_, wrong, other] = cluster.roles();
     flip_in_memory(&mut cluster, wrong);
-    let (said, has_value) = back_up(&cluster, wrong);
-    assert!(said.contains("differs from the data of other") && has_value, "{said}");
-}
-
-/// Returns what the command says, and whether the backup has the intact value.
-fn back_up(cluster: &Cluster, node: usize) -> (String, bool) {
-    let file = cluster.directory().join(format!("backup-of-{node}"));
-    let output = run(cluster, node, &["backup", &file.to_string_lossy()]);
+    let file = cluster.directory().join("backup");
+    let at = [wrong, other].map(|node| cluster.address(node)).join(",");
+    let output = raft().arg("backup").arg(&file).args(["--at", &at]).output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (said, String::from_utf8_lossy(&fs::read(file).expect("a backup")).contains(VALUE))
+    // The backup makes the nodes compare their data, so the wrong one may stop before its end.
+    let said = String::from_utf8_lossy(&output.stderr);
+    let retries = ["differs from the data of other", "restarting the backup"];
+    assert!(retries.iter().any(|retry| said.contains(retry)), "{said}");
+    assert!(String::from_utf8_lossy(&fs::read(file).expect("a backup")).contains(VALUE));
 }
 
 #[test]

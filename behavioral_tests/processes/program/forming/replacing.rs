@@ -257,7 +257,8 @@ fn emptied_nodes_expect_the_archiver_after_a_recovery_or_a_restore() {
 fn a_recovery_names_damage_that_the_running_node_has_not_found() {
     let site = Site::new();
     let ([_a, b, c], cluster) = site.bootstrap();
-    for value in ["marked", "later", "last"] {
+    // A node writes the last page of its log again, which would undo damage there.
+    for value in ["marked", &"x".repeat(8192), "last"] {
         site.ok(0, &format!("cli set other {value}"));
     }
     drop((b, c));
