@@ -257,7 +257,9 @@ fn a_pipelining_client_is_named_to_those_who_may_know_it() {
     let (cluster, _, follower) = start();
     allow_ann(&cluster);
     let words = format!("sends node {follower} ");
-    let to_ann = under_load(&cluster, follower, (1, 2_000), SET, || {
+    // Each request takes even an optimized node longer than this client.
+    let script = ["eval", "for i = 1, 3000 do end", "0"];
+    let to_ann = under_load(&cluster, follower, (1, 2_000), &script, || {
         assert!(mentions(&mut doctor(&cluster), &words).contains(r#""<b>\"job" at "#));
         mentions(doctor(&cluster).envs(ANN), &words)
     });
