@@ -2,9 +2,9 @@
 //! before the command began, as it was at one moment, whichever node makes it. A restored cluster
 //! serves it. Bad input changes nothing.
 
+use std::cell::Cell;
 use std::fs;
 use std::io::{Read, Write};
-
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -279,7 +279,9 @@ fn times_to_live_go_on_and_only_the_keys_that_match_are_taken() {
     let mut command = raft();
     command.arg("backup").arg(&some).args(["--keys", "user:*", "--at", &cluster.address(1)]);
     assert!(done(&command.output().expect("it runs")).contains("some: 2 keys up to "));
-    for (file, options) in [(&some, &[][..]), (&file, &["--keys", "user:[0-9]"])] {
+    // Beside a witness, the nodes restore in place, which needs consent to discard all other keys.
+    let consent: &[&str] = if Shape::current() == Shape::Witness { &["--keys", "*"] } else { &[] };
+    for (file, options) in [(&some, consent), (&file, &["--keys", "user:[0-9]"])] {
         let mut restored = Restored::start(file, options);
         let mut client = restored.client(1);
         let keys = ["user:1", "user:2"].map(bulk).to_vec();
@@ -410,6 +412,16 @@ fn what_is_no_whole_backup_is_refused_before_anything_is_written() {
     assert_eq!(names(&new), ["mine"]);
     let output = run(&["restore", "x", "--members", "a:7001"]);
     failed(&output, 2, "DIR is missing; see raft restore --help");
+}
+
+#[test]
+fn a_denial_is_shown_although_the_node_closes_the_connection_late() {
+    thread_local!(static WAS_DENIED: Cell<bool> = const { Cell::new(false) }); // one for each connection
+    let node =
+        FakeServer::start(|_| (!WAS_DENIED.replace(true)).then_some("-DENIED no secret\r\n"));
+    let directory = tempfile::tempdir().expect("a folder");
+    let file = directory.path().join("backup").to_string_lossy().into_owned();
+    failed(&run(&["backup", &file, "--at", &node.address]), 1, "DENIED no secret");
 }
 
 #[test]

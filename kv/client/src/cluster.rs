@@ -392,7 +392,9 @@ impl Cluster {
     }
 
     fn keep_connection(&mut self, client: Client, reply: Reply) -> Reply {
-        self.client = Some(client);
+        // A node closes the connection after this error, and the next command could be lost with it.
+        let is_closing = matches!(&reply, Reply::Error(text) if text.starts_with("DENIED "));
+        self.client = (!is_closing).then_some(client);
         reply
     }
 
