@@ -24,22 +24,31 @@ RUSTC_BOOTSTRAP=1 exec "$rustc" "$@" "-Zcrate-attr=feature($features)"
 END
 chmod +x "$folder/rustc"
 
-step "the dry run of a release, without optimization"
 as_root rm -rf "$folder/packages"
-release() {
+unoptimized() {
     as_root env "PATH=$PATH:$folder/helm/bin" PROFILE=dev CARGO_INCREMENTAL=0 DPKG_DEB_COMPRESSOR_LEVEL=0 \
         "CARGO_TARGET_DIR=$folder/build" "PACKAGES=$folder/packages" REPOSITORY_URL=https://raft.example/raft "$@"
 }
-release ARCH=aarch64 "RUSTC=$folder/rustc" "CARGO_TARGET_DIR=$folder/build-arm" "QEMU_LD_PREFIX=$arm_root" deploy/release binaries
-for each in binaries sources rehearse; do release deploy/release $each; done
+for_arm() { unoptimized ARCH=aarch64 "RUSTC=$folder/rustc" "CARGO_TARGET_DIR=$folder/build-arm" "QEMU_LD_PREFIX=$arm_root" "$@"; }
+unpack() { tar -xOf "$folder"/packages/raft-*-linux-"$1".tar.gz ./bin/raft | install /dev/stdin "$folder/raft-$1"; }
 
-step "a cluster of x86-64 and emulated ARM64 nodes, all on glibc 2.17"
+# The workflow of a release repeats all of the dry run before it publishes anything.
+if is_night; then
+    step "the dry run of a release, without optimization"
+    for_arm deploy/release binaries
+    for each in binaries sources rehearse; do unoptimized deploy/release $each; done
+    unpack x86_64
+    libraries=$folder/glibc/x86_64-conda-linux-gnu/sysroot/lib64
+    native="$libraries/ld-linux-x86-64.so.2 --library-path $libraries $folder/raft-x86_64"
+else
+    step "the tarball for ARM64, without optimization"
+    for_arm deploy/package tarball
+    build
+    native=$PWD/target/debug/raft
+fi
+
+step "a cluster of x86-64 and emulated ARM64 nodes"
 lint_python behavioral_tests/platforms
 target/linters/bin/mypy --strict --cache-dir target/mypy behavioral_tests/platforms/run.py deploy/notices
-for arch in x86_64 aarch64; do
-    tar -xOf "$folder"/packages/raft-*-linux-$arch.tar.gz ./bin/raft | install /dev/stdin "$folder/raft-$arch"
-done
-libraries=$folder/glibc/x86_64-conda-linux-gnu/sysroot/lib64
-behavioral_tests/platforms/run.py \
-    "$libraries/ld-linux-x86-64.so.2 --library-path $libraries $folder/raft-x86_64" \
-    "qemu-aarch64 -L $arm_root $folder/raft-aarch64"
+unpack aarch64
+behavioral_tests/platforms/run.py "$native" "qemu-aarch64 -L $arm_root $folder/raft-aarch64"
