@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Follows the code blocks of docs/tutorial.md in a temporary directory: by a local git URL, and
-then from the packaged crates, which Cargo verifies.
+with `--packaged` also from the packaged crates, which Cargo verifies.
 
 Needs CARGO_TARGET_DIR, and PORT, above which the nodes listen.
 """
 
+import argparse
 import contextlib
 import os
 import re
@@ -121,14 +122,18 @@ def follow(page: str) -> None:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--packaged", action="store_true")
+    options = parser.parse_args()
     page = (ROOT / "docs/tutorial.md").read_text()
     page = re.sub(r"\b710(\d)\b", lambda port: str(int(os.environ["PORT"]) + int(port[1])), page)
     try:
         publish()
         with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
             follow(page.replace("URL", REPOSITORY.as_uri()))
-        with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
-            follow(page.replace("--git URL", f"--path {package(Path(directory))}"))
+        if options.packaged:
+            with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
+                follow(page.replace("--git URL", f"--path {package(Path(directory))}"))
     finally:
         for copy in [REPOSITORY, *CARGO_HOME.glob(f"git/*/{REPOSITORY.stem}-{'[0-9a-f]' * 16}")]:
             shutil.rmtree(copy)

@@ -17,8 +17,8 @@ for example in counter http-kv sqlite locks bank; do
     examples/run $example
 done
 
-step "the tutorial, and the library's packages"
-CARGO_PROFILE_DEV_DEBUG=false .ci/tutorial.py
+step "the tutorial"
+CARGO_PROFILE_DEV_DEBUG=false .ci/tutorial.py ${NIGHT_SEED:+--packaged}
 
 step "lints of the examples"
 cargo clippy "${manifest[@]}" --target-dir "$CARGO_TARGET_DIR" --locked --all-targets -- -D warnings
