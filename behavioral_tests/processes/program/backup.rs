@@ -72,9 +72,8 @@ impl Restored {
             // `--members` would give every node the data, so each one restores in place.
             init(directory.path(), &ports, 3);
             for number in 1..=3 {
-                done(
-                    &at_node(number, "restore").arg(file).args(options).output().expect("it runs"),
-                );
+                let mut restore = at_node(number, "restore");
+                done(&restore.arg(file).arg("--yes").args(options).output().expect("it runs"));
             }
         } else {
             let mut command = raft();
