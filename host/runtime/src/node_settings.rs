@@ -54,7 +54,7 @@ pub fn node_settings(config: &Config, start: &StartParameters, network: Network)
     NodeSettings {
         directory: config.data.clone(),
         expected: start.identity.expected(),
-        is_older: start.is_rolled_back,
+        outdated_up_to: start.outdated_up_to,
         above: start.above,
         log: log_options(config),
         network,

@@ -84,7 +84,7 @@ pub fn start(
     let start = StartParameters {
         identity,
         above: creation::current_incarnation(),
-        is_rolled_back: false,
+        outdated_up_to: None,
         is_detached: false,
         members: Vec::new(),
     };

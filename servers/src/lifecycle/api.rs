@@ -292,8 +292,10 @@ pub struct StartParameters {
     pub identity: Identity,
     /// The new incarnation must be higher than this one, and than all that the directory records.
     pub above: Boot,
-    /// The directory is an outdated copy, so the node starts in the recovering state.
-    pub is_rolled_back: bool,
+    /// Set if a later incarnation of the node may have counted, to the generation that it had. A
+    /// directory of that or a lower generation is an outdated copy, so the node starts in the
+    /// recovering state. One of a higher generation has been readmitted in its place.
+    pub outdated_up_to: Option<LogIndex>,
     /// The node must ignore its peers, because of a forced takeover.
     pub is_detached: bool,
     /// The present members, if a leader has answered.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::{Boot, ClusterId, Contact, Level, NodeId};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId};
 use states::{Micros, Time};
 
 use super::host_reachability::HostResponseTimes;
@@ -125,11 +125,13 @@ impl ProbeRound {
         })
     }
 
-    /// Returns whether any report knows a later incarnation of `node` that may have counted towards
-    /// a quorum.
-    pub fn has_counted_after(&self, node: NodeId, incarnation: Boot) -> bool {
-        let mut known = self.reports().filter_map(|report| report.peers.get(&node));
-        known.any(|peer| peer.counted_incarnation.or(peer.incarnation) > Some(incarnation))
+    /// Returns the highest generation with which a later incarnation of `node` may have counted
+    /// towards a quorum, or `None` if no report knows such an incarnation.
+    pub fn generation_counted_after(&self, node: NodeId, incarnation: Boot) -> Option<LogIndex> {
+        let known = self.reports().filter_map(|report| report.peers.get(&node));
+        let later =
+            known.filter(|peer| peer.counted_incarnation.or(peer.incarnation) > Some(incarnation));
+        later.map(|peer| peer.counted_generation.unwrap_or(LogIndex(u64::MAX))).max()
     }
 
     /// Returns the newest incarnation of a node that anybody knows.

@@ -11,7 +11,6 @@ use super::probe_round::ProbeRound;
 use super::runtime_checks::Running;
 use super::takeover::TakeoverState;
 use super::{Action, Context, ExitReason, InspectedNode, Origin, Phase, StartParameters, roles};
-use crate::os::log::Level::Warn;
 
 /// Number of heartbeat intervals within which a leader hears a running follower.
 const TWIN_CHECK_HEARTBEATS: u64 = 3;
@@ -80,15 +79,7 @@ impl StartupChecks {
 
     fn start(&self, context: &mut Context, round: &ProbeRound) -> Phase {
         let InspectedNode { identity, incarnation, .. } = self.found.clone();
-        let is_rolled_back = round.has_counted_after(identity.node, incarnation);
-        if is_rolled_back {
-            let text = format!(
-                "{} is older than this node's state when it last ran: the node will not vote until \
-                 it has caught up with a leader",
-                context.settings.directory
-            );
-            context.actions.push(Action::Log(Warn, text));
-        }
+        let outdated_up_to = round.generation_counted_after(identity.node, incarnation);
         // The peers decide whether this node may exceed a later incarnation, which may belong to
         // its replacement.
         let above = incarnation;
@@ -107,7 +98,7 @@ impl StartupChecks {
         }
         let running = Running::new(context, &self.found, round);
         let is_detached = context.settings.takeover_state.detaches(identity.cluster);
-        let start = StartParameters { identity, above, is_rolled_back, is_detached, members };
+        let start = StartParameters { identity, above, outdated_up_to, is_detached, members };
         context.actions.push(Action::Start(start));
         Phase::Running(running)
     }

@@ -11,6 +11,7 @@ use crate::group::server::{Server, ServerSettings};
 use crate::group::snapshots::{ReplicatedState, restore};
 use crate::machine::StateMachine;
 use crate::node::turn::Moment;
+use crate::os::log::warn;
 use crate::peers::addresses::{Addresses, ConfiguredAddresses};
 use crate::peers::gate::Gate;
 use crate::peers::registry::PeerRegistry;
@@ -121,7 +122,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
         incarnation,
         known_incarnations,
         is_replacement,
-        is_older,
+        outdated_up_to,
         is_wrong,
         is_disputed,
         kind,
@@ -168,6 +169,13 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
         recovered.snapshot,
         log,
     );
+    let is_older = outdated_up_to >= Some(replica.directory_generation());
+    if is_older {
+        warn!(
+            "the data directory is older than this node's state when it last ran: the node will not \
+             vote until it has caught up with a leader"
+        );
+    }
     if is_older || (is_replacement && is_unused) || replica.is_recovering() {
         replica.init_as_recovering(!is_older && has_hashed_ids(&identity));
     }

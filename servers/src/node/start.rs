@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{fmt, io};
 
-use messages::{Boot, LogPosition};
+use messages::{Boot, LogIndex, LogPosition};
 use rand::Rng;
 use states::Config;
 use tokio::runtime::{self, LocalOptions, LocalRuntime};
@@ -60,9 +60,9 @@ pub struct NodeSettings {
     pub directory: PathBuf,
     /// The node that the directory must belong to.
     pub expected: ExpectedOwner,
-    /// Whether the directory is an outdated copy, since other members know a later incarnation of
-    /// the node. The node then does not vote until it has caught up.
-    pub is_older: bool,
+    /// The highest generation at which the directory is an outdated copy, if other members know a
+    /// later incarnation of the node. The node then does not vote until it has caught up.
+    pub outdated_up_to: Option<LogIndex>,
     /// The node's incarnation must be above this one.
     pub above: Boot,
     /// The layout of the log on disk.
@@ -277,7 +277,7 @@ where
     let mut disk = DirectoryDisk::open(&settings.directory).map_err(StartError::Storage)?;
     disk.interrupt = settings.interrupt.clone();
     let (opened, machine) = open(disk, &settings, machine)?;
-    let opened = OpenedDirectory { is_older: settings.is_older, ..opened };
+    let opened = OpenedDirectory { outdated_up_to: settings.outdated_up_to, ..opened };
     run_opened((&runtime, activity), settings, opened, machine, serve, on_started)
 }
 

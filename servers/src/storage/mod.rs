@@ -63,7 +63,7 @@ pub use writer::{GroupCommit, Job, Writer, WriterResults};
 
 use std::io;
 
-use messages::{Boot, Level, NodeKind};
+use messages::{Boot, Level, LogIndex, NodeKind};
 
 /// Name of the empty file which says that a majority holds other data than this directory.
 pub const WRONG_DATA: &str = "wrong-data";
@@ -86,9 +86,9 @@ pub struct OpenedDirectory<D: Disk> {
     pub known_incarnations: KnownIncarnations,
     /// The directory was empty when the node started, so the node may have been a member before.
     pub is_replacement: bool,
-    /// Whether the directory is an outdated copy, since other nodes know a later incarnation.
-    /// Opening leaves this false; the caller sets it.
-    pub is_older: bool,
+    /// The highest generation at which the directory is an outdated copy, if other nodes know a
+    /// later incarnation. Opening leaves this `None`; the caller sets it.
+    pub outdated_up_to: Option<LogIndex>,
     /// The directory has the file [`WRONG_DATA`].
     pub is_wrong: bool,
     /// The directory has the file [`DISPUTED_DATA`].
@@ -140,7 +140,7 @@ pub fn open_at<D: Disk>(
         incarnation,
         known_incarnations,
         is_replacement,
-        is_older: false,
+        outdated_up_to: None,
         is_wrong,
         is_disputed,
         kind,

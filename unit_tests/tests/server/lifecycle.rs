@@ -309,8 +309,8 @@ fn with_fences_an_outdated_directory_starts_below_the_newer_one() {
         scene.at("a").peers.entry(C).or_default().incarnation = Some(newer);
         scene.at("a").leader = leader;
         scene.finds_intact();
-        let start = last!(scene, Action::Start(it) => (it.above, it.is_rolled_back));
-        assert_eq!(start, Some((INCARNATION, true)));
+        let start = last!(scene, Action::Start(it) => (it.above, it.outdated_up_to));
+        assert_eq!(start, Some((INCARNATION, Some(LogIndex(u64::MAX)))));
     }
 }
 
@@ -340,7 +340,20 @@ fn a_later_incarnation_that_has_not_counted_shows_no_rollback() {
         .insert(C, PeerReport { incarnation, counted_incarnation, ..PeerReport::default() });
     scene.finds_intact();
     let start = last!(scene, Action::Start(start) => start).unwrap();
-    assert!(!start.is_rolled_back);
+    assert_eq!(start.outdated_up_to, None);
+}
+
+#[test]
+fn a_later_incarnation_outdates_no_directory_that_was_readmitted_in_its_place() {
+    let mut scene = Scene::created();
+    for (host, generation) in [("a", 7), ("b", 45)] {
+        let peer = scene.at(host).peers.entry(C).or_default();
+        peer.incarnation = Some(INCARNATION.next(0));
+        peer.counted_generation = Some(LogIndex(generation));
+    }
+    scene.finds_intact();
+    let start = last!(scene, Action::Start(start) => start).unwrap();
+    assert_eq!(start.outdated_up_to, Some(LogIndex(45)));
 }
 
 #[test]

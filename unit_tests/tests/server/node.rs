@@ -59,7 +59,7 @@ impl Cluster {
         let cluster = self.identities[number - 1].cluster;
         NodeSettings {
             directory: self.directory.path().join(number.to_string()),
-            is_older: false,
+            outdated_up_to: None,
             above: Boot(0),
             configured: Default::default(),
             expected: ExpectedOwner { cluster, name: number.to_string() },

@@ -28,6 +28,9 @@ pub struct Lifecycle {
     emptied_ago_ms: BTreeMap<String, u64>,
     /// Likewise; in hexadecimal.
     counted_boots: BTreeMap<String, String>,
+    /// By the ids of members. Version 0.6.0 does not report these.
+    #[serde(default)]
+    counted_generations: BTreeMap<String, u64>,
     /// The ids of members.
     one_way: Vec<String>,
     needed_capacity: u64,
@@ -100,6 +103,9 @@ pub fn write(
         recovering: status.forgetful,
         emptied_ago_ms: check.emptied_ago.iter().map(in_ms).collect(),
         counted_boots: check.counted_incarnations.iter().map(in_hex).collect(),
+        counted_generations: (check.counted_generations.iter())
+            .map(|(node, generation)| (hex(node.0), generation.0))
+            .collect(),
         one_way: check.one_way.iter().map(|node| hex(node.0)).collect(),
         needed_capacity,
         voters: status.membership.voters.iter().map(|node| hex(node.0)).collect(),
@@ -208,6 +214,7 @@ fn peer(row: &MemberStatus, lifecycle: &Lifecycle) -> PeerReport {
             .get(&row.id)
             .and_then(|incarnation| id(incarnation))
             .map(Boot),
+        counted_generation: lifecycle.counted_generations.get(&row.id).copied().map(LogIndex),
         incarnation: row.boot.as_deref().and_then(id).map(Boot),
         heard_ago: row.lag_ms.map(span),
         frames: row.frames.unwrap_or(0),

@@ -238,7 +238,7 @@ impl<M: StateMachine> Node<M> {
         }
         let opened = storage::open_at(start.above, self.disk.clone(), &expected, &options, seed);
         let opened = match opened {
-            Ok(opened) => OpenedDirectory { is_older: start.is_rolled_back, ..opened },
+            Ok(opened) => OpenedDirectory { outdated_up_to: start.outdated_up_to, ..opened },
             Err(error) => return self.fail_to_start(error, &expected),
         };
         let recovered = &self.with_all_entries(&opened.recovered)?;

@@ -116,6 +116,8 @@ pub struct SelfCheck {
     pub emptied_ago: BTreeMap<NodeId, Micros>,
     /// For members whose newest incarnation has not counted, the newest one that may have.
     pub counted_incarnations: BTreeMap<NodeId, Boot>,
+    /// For each member, the generation of the newest incarnation that may have counted.
+    pub counted_generations: BTreeMap<NodeId, LogIndex>,
     /// From a leader at level 11, the members that it has heard, but that do not answer it. Such a
     /// process may be a replaced one that nobody calls any more.
     pub one_way: BTreeSet<NodeId>,

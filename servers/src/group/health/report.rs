@@ -91,6 +91,8 @@ pub struct PeerReport {
     pub incarnation: Option<Boot>,
     /// The newest incarnation that may have counted, if that is earlier than `incarnation`.
     pub counted_incarnation: Option<Boot>,
+    /// The directory's generation in the newest incarnation that may have counted, if it is known.
+    pub counted_generation: Option<LogIndex>,
     /// The time since the last frame.
     pub heard_ago: Option<Micros>,
     /// The number of frames.
@@ -120,6 +122,7 @@ impl Report {
                 PeerReport {
                     incarnation,
                     counted_incarnation,
+                    counted_generation: check.counted_generations.get(&id).copied(),
                     heard_ago: heard_ago.map(Micros),
                     frames,
                     is_one_way: check.one_way.contains(&id),

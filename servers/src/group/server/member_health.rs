@@ -34,6 +34,8 @@ impl<M: StateMachine> Server<M> {
             let counted = self.health.handshake.last_counted(node)?.incarnation;
             (counted < self.peers.incarnation(node)?).then_some((node, counted))
         });
+        let counted_generations = (replica.membership().followers(replica.id))
+            .filter_map(|node| Some((node, self.health.handshake.last_counted(node)?.generation)));
         // A removed node announces an older membership, or none, and has no newer writes.
         let members = replica.membership();
         let unknown = self.peers.addresses().filter(|(node, _, version)| {
@@ -48,6 +50,7 @@ impl<M: StateMachine> Server<M> {
             refusal: self.refusal(),
             emptied_ago: emptied_ago.collect(),
             counted_incarnations: counted_incarnations.collect(),
+            counted_generations: counted_generations.collect(),
             one_way: replica.membership().all().filter(|node| self.is_one_way(*node)).collect(),
             unknown_callers: unknown.map(|(node, at, _)| (node, at.join(" or "))).collect(),
             versions: self.versions(),
