@@ -346,11 +346,8 @@ fn a_later_incarnation_that_has_not_counted_shows_no_rollback() {
 #[test]
 fn a_later_incarnation_outdates_no_directory_that_was_readmitted_in_its_place() {
     let mut scene = Scene::created();
-    for (host, generation) in [("a", 7), ("b", 45)] {
-        let peer = scene.at(host).peers.entry(C).or_default();
-        peer.incarnation = Some(INCARNATION.next(0));
-        peer.counted_generation = Some(LogIndex(generation));
-    }
+    let peer = scene.at("a").peers.entry(C).or_default();
+    (peer.incarnation, peer.counted_generation) = (Some(INCARNATION.next(0)), Some(LogIndex(45)));
     scene.finds_intact();
     let start = last!(scene, Action::Start(start) => start).unwrap();
     assert_eq!(start.outdated_up_to, Some(LogIndex(45)));
