@@ -20,8 +20,14 @@ cat >"$folder/ar" <<'END'
 #!/bin/sh
 echo '!<arch>' >"$2"
 END
-chmod +x "$folder/cc" "$folder/ar"
+# What the code uses of later versions is unstable in this one.
+cat >"$folder/with-features" <<'END'
+#!/bin/sh
+RUSTC_BOOTSTRAP=1 exec "$@" -A unused-features '-Zcrate-attr=feature(bool_to_result, result_option_map_or_default)'
+END
+chmod +x "$folder/cc" "$folder/ar" "$folder/with-features"
 
 step "type check for macOS, which links nothing and compiles no C"
 env "PATH=$folder/rust/bin:$PATH" "TARGET_CC=$folder/cc" "TARGET_AR=$folder/ar" RUSTFLAGS="-D warnings" CARGO_INCREMENTAL=0 \
+    "RUSTC_WORKSPACE_WRAPPER=$folder/with-features" \
     cargo check --locked --ignore-rust-version --workspace "$(size --bins --all-targets)" --keep-going --target "$target" --target-dir "$folder"
