@@ -421,7 +421,7 @@ fn subcommands_fall_back_on_the_certificates_and_the_secret_of_the_node() {
         command.env_remove("RAFT_CLIENT_PASSWORD").env("RAFT_TLS_CLIENT_CERTIFICATES", "true");
         command.envs(more.iter().copied()).output().expect("it runs")
     };
-    for line in ["cli set a 1", "verify", &format!("transfer {}", site.address(2)), "backup b.raft"]
+    for line in ["cli set a 1", "verify", &format!("transfer {}", site.address(1)), "backup b.raft"]
     {
         await_some(line, || run(line, &[]).status.success().then_some(()));
     }

@@ -174,8 +174,10 @@ fn a_disputed_node_with_a_damaged_log_keeps_its_memory_and_its_files() {
     let backup =
         run(&cluster, wrong, &["backup", &cluster.directory().join("b").to_string_lossy()]);
     assert!(!backup.status.success(), "{backup:?}");
-    cluster.log_where(right, |line| line.contains("keeps its files for now: its data differs"));
-    cluster.log_where(right, |line| line.contains("no majority to determine which"));
+    // These come in either order.
+    for words in ["keeps its files for now: its data differs", "no majority to determine which"] {
+        await_some(words, || cluster.log(right).into_iter().find(|line| line.contains(words)));
+    }
     assert_serves_nobody(&cluster, right);
     assert!(is_marked(&cluster, right));
 
