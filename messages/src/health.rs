@@ -87,6 +87,20 @@ pub enum ClientAccess {
     Password(PasswordFingerprint),
 }
 
+/// The gravest reason why a node that is otherwise healthy would make a poor leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Handicap {
+    /// The node knows of none, or does not say.
+    #[default]
+    None,
+    /// Its disk has lagged behind those of a majority, and has not proved since that it keeps up.
+    SlowDisk,
+    /// It has lately given up leadership, because the links between the others are much faster.
+    SlowLinks,
+    /// Its snapshots fail, or have long kept it from applying entries.
+    HeldUp,
+}
+
 /// The health report that a node periodically sends to all other members. Each report replaces the
 /// sender's previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -122,6 +136,8 @@ pub struct HealthReport {
     pub fitness: Fitness,
     /// Whom the sender's settings admit at its client port.
     pub client_access: ClientAccess,
+    /// Why the sender would rather not lead.
+    pub handicap: Handicap,
 }
 
 impl fmt::Debug for PasswordFingerprint {

@@ -8,8 +8,8 @@
 use super::*;
 use crate::field_hashes::{FieldHash, FieldHashes};
 use crate::health::{
-    CheckDepth, ClientAccess, ConsistencyCheck, DataCondition, HealthReport, PasswordFingerprint,
-    StateDigest, UpgradeConsent,
+    CheckDepth, ClientAccess, ConsistencyCheck, DataCondition, Handicap, HealthReport,
+    PasswordFingerprint, StateDigest, UpgradeConsent,
 };
 use crate::link_trials::TrialMessage;
 use crate::message::{
@@ -84,8 +84,8 @@ kinds! { Content {
         (HandshakeReply(HandshakeReply { receiver_incarnation: incarnation, incarnation_unknown_to_receiver: missing, receiver_durable_commit: kept, receiver_last_counted_generation: generation, min_generation_to_supersede: fence, no_later_incarnation_in_quorum: is_harmless }))
     10 [position] (DurableCommitPosition(position))
     11 [priority] (OfferToLeadWithPriority(priority))
-    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version; consent; fitness; access]
-        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version, upgrade_consent: consent, fitness, client_access: access }))
+    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version; consent; fitness; access; handicap]
+        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version, upgrade_consent: consent, fitness, client_access: access, handicap }))
     13 [] (DurableIndexesRequest)
     14 [held] (DurableIndexesReply(held))
     15 [message] (Outcomes(message))
@@ -126,6 +126,13 @@ kinds! { Fitness {
     2 [] (Reluctant)
     3 [] (SetAside)
     4 [] (Disputed)
+} }
+
+kinds! { Handicap {
+    1 [] (None)
+    2 [] (SlowDisk)
+    3 [] (SlowLinks)
+    4 [] (HeldUp)
 } }
 
 kinds! { ClientAccess {

@@ -25,6 +25,8 @@ pub(crate) const SETTLE_TIMEOUT: u64 = 20_000_000;
 const ANSWERED: u64 = 8_000_000;
 /// Time in which nodes that catch up must come closer to the others.
 const CAUGHT_UP_SOME: u64 = 4_000_000;
+/// Time in which a node with a priority takes over, even after its first backoff.
+const OFFERS_TAKE_EFFECT: u64 = 15_000_000;
 /// Number of entries by which nodes are behind when requests pause for them.
 pub(crate) const FAR_BEHIND: u64 = 200;
 /// Size of an append that holds about one entry, in bytes.
@@ -59,7 +61,7 @@ impl<W: Workload> World<W> {
         self.await_leader()?;
         let begun = self.now;
         let before = (self.requests_ended(), self.report.frames);
-        let behind = self.entries_behind();
+        let (behind, transfers) = (self.entries_behind(), self.observed.transfers);
         if !self.await_answers(4, 1_000_000, |_| {})? {
             return Err("liveness: eight quiet seconds, and clients were not answered".to_string());
         }
@@ -67,9 +69,22 @@ impl<W: Workload> World<W> {
         self.await_service()?;
         self.write_through_each()?;
         self.settle()?;
+        self.check_leadership_settles(transfers)?;
         self.check_witness_at_rest()?;
         self.check_disks()?;
         self.check_databases()
+    }
+
+    /// Without faults, each transfer goes to a better voter, so there are fewer than there are nodes.
+    /// `before` is their number when a leader was first elected after the faults.
+    fn check_leadership_settles(&mut self, before: usize) -> Result<(), Violation> {
+        if self.conditions.scenario.has_priorities {
+            self.run_until(OFFERS_TAKE_EFFECT, |_| false)?;
+        }
+        match self.observed.transfers - before {
+            count if count < self.nodes.len() => Ok(()),
+            count => Err(format!("flapping: {count} leadership transfers without any fault")),
+        }
     }
 
     /// Runs for at least `shortest` microseconds, and returns whether `per_client` requests for

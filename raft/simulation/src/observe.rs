@@ -45,6 +45,8 @@ pub struct Observations {
     candidates: BTreeMap<Term, u32>,
     /// The node that was last asked to take over, and the term of the leader that asked.
     successor: Option<(NodeId, Term)>,
+    /// Number of times that a leader has asked a node to take over, not counting repetitions.
+    pub transfers: usize,
     /// The position of each command in the log, by its number; of several positions, the one with
     /// the highest term.
     placed: Vec<LogPosition>,
@@ -96,6 +98,7 @@ impl Observations {
             nodes: (0..=nodes).map(|_| Seen::default()).collect(),
             candidates: BTreeMap::new(),
             successor: None,
+            transfers: 0,
             placed: Vec::new(),
             asked: vec![(0, false); clients],
             largest: 0,

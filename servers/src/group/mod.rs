@@ -10,7 +10,8 @@
 //! - [`snapshots`]: when to take one, receiving and sending;
 //! - [`health`]: whether this node's data can be trusted;
 //! - [`outcomes`]: whether an application's program reproduces what was acknowledged;
-//! - [`admin`]: leadership transfers, membership changes and upgrades.
+//! - [`admin`]: requests for leadership transfers, membership changes and upgrades;
+//! - [`leadership`]: which voter should lead.
 //!
 //! The rest is the server's interface: [`api`] for clients, and the [`outbox`] for the driver, with
 //! tasks for the [`background`] worker. `peers` tracks what incoming frames reveal about the other
@@ -22,6 +23,7 @@ pub mod api;
 pub mod apply;
 pub mod background;
 pub mod health;
+pub mod leadership;
 pub mod outbox;
 pub mod outcomes;
 pub mod peers;

@@ -18,8 +18,8 @@ mod events;
 mod health;
 mod health_evidence;
 mod incarnation;
+mod leadership;
 mod levels;
-mod link_trials;
 mod member_health;
 mod memory;
 mod on_disk;
@@ -43,13 +43,15 @@ use states::{Effects, Input, Raft, Replica, Role, Time, WallTime, Write};
 pub use self::events::Event;
 use self::read_only_turns::BookkeepingSchedule;
 use crate::group::admin::AdminTables;
-use crate::group::admin::requests::{ADMIN_REQUEST, Order};
+use crate::group::admin::requests::ADMIN_REQUEST;
 use crate::group::admission::Admission;
 use crate::group::api::Outcome;
 use crate::group::apply::applier::{Applier, Change};
 use crate::group::apply::replay::Replay;
 use crate::group::background::BackgroundTask;
 use crate::group::health::HealthTables;
+use crate::group::leadership::LeadershipTables;
+use crate::group::leadership::choice::Choice;
 use crate::group::outbox::{Job, Outbox, Parcels};
 use crate::group::outcomes::OutcomeTables;
 use crate::group::peers::Peers;
@@ -85,6 +87,8 @@ pub struct Server<M> {
     outcomes: OutcomeTables,
     /// State of leadership transfers, membership changes and upgrades.
     admin: AdminTables,
+    /// The facts from which a leader decides whether another voter should lead.
+    leadership: LeadershipTables,
     /// Information about other nodes that Raft itself does not track, such as their incarnations.
     peers: Peers,
     outbox: Outbox,
@@ -139,6 +143,7 @@ impl<M: StateMachine> Server<M> {
             health,
             outcomes: OutcomeTables::default(),
             admin: AdminTables::new(&settings, now),
+            leadership: LeadershipTables::new(&settings),
             peers: Peers::default(),
             outbox: Outbox::default(),
             bookkeeping_schedule: BookkeepingSchedule::default(),
@@ -163,6 +168,7 @@ impl<M: StateMachine> Server<M> {
         let committed_before = self.replica().commit_index();
         self.handle_events_and_timeout(events);
         self.advance_recovery_and_upgrades();
+        self.advance_leadership();
         self.advance_requests();
         self.advance_snapshots();
         self.advance_log_time();
@@ -172,7 +178,7 @@ impl<M: StateMachine> Server<M> {
         self.announce_slow_commits();
         let effects = self.raft.finish_turn();
         self.perform_effects(effects);
-        self.count_committed_for_trials(committed_before);
+        self.leadership.trials.count_committed(committed_before, &self.raft);
     }
 
     /// Prepares an event loop iteration: updates the clocks, resets the per-iteration work budgets,
@@ -315,10 +321,7 @@ impl<M: StateMachine> Server<M> {
         {
             // Record how far the followers' logs reach while this node, as leader, still knows.
             self.health.handshake.exchange_log_positions(&self.raft);
-            // In a dispute, the other node is about to restart as well.
-            if !self.health.own.awaits_rebuild() {
-                self.administer(Order::HandOver(self.preferred_successor()));
-            }
+            self.transfer_if_outranked(None);
         }
     }
 
@@ -339,11 +342,12 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether the server has no work in flight and can shut down: no request is pending,
     /// no large reply is being sent to a peer, no leadership transfer from this node is in
-    /// progress, and no handshake message is waiting to be sent.
+    /// progress or due, and no handshake message is waiting to be sent.
     pub fn is_drained(&self) -> bool {
         self.requests.pending.count() == 0
             && self.requests.long_replies.count() == 0
             && !(self.state().role() == Role::Leader && self.admin.requests.has_transfer())
+            && self.choose_leader(None) == Choice::Stay
             && !self.health.handshake.has_more()
     }
 

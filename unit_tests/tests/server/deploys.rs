@@ -313,6 +313,37 @@ fn a_rise_of_the_version_right_after_a_start_is_followed_by_a_snapshot() {
 }
 
 #[test]
+fn the_old_version_leads_during_a_rollout_unless_its_disk_is_slow() {
+    let mut deploy =
+        Deploy::new(Release { edit: Edit::None, version: 2, is_cheap: true }, 3, false);
+    deploy.write(1);
+    for node in [2, 3] {
+        deploy.stop_cleanly(node);
+        deploy.start(node, 1);
+        deploy.run_for(2_000);
+    }
+    let cluster = &mut deploy.cluster;
+    cluster.server_mut(1).administer(Order::HandOver(Some(NodeId(2))));
+    cluster.run_for(1_000);
+    assert_eq!(cluster.leader_among(&[1, 2, 3]), Some(1));
+
+    let before = cluster.server(2).replica().term();
+    cluster.slow_disks(&[1]);
+    for step in 0..200 {
+        cluster.submit(2, vec![Operation::Command(vec![step + 2].into())]);
+        cluster.run_for(100);
+        if step % 4 == 0 {
+            cluster.complete_writes(1);
+        }
+    }
+    assert_eq!(cluster.server(2).replica().term(), before.next());
+    // A transfer that fails leaves the term unchanged, but holds back writes meanwhile.
+    let leader = cluster.leader_among(&[2, 3]).expect("a node of the new version leads");
+    let results = cluster.server_mut(leader).finished_admin_requests();
+    assert!(results.iter().all(|(_, result)| result.is_ok()), "{results:?}");
+}
+
+#[test]
 fn a_witness_keeps_the_outcomes_for_a_node_that_was_down() {
     let release = Release { edit: Edit::Validator, version: 1, is_cheap: false };
     let mut deploy = Deploy::new(release, 3, true);

@@ -88,16 +88,40 @@ fn a_full_leader_gives_way_although_it_reaches_too_few_nodes_with_space() {
 }
 
 #[test]
-fn throttled_leaders_take_turns_at_growing_intervals() {
+fn a_throttled_leader_gives_way_only_to_a_node_that_is_not() {
     let mut bench = Bench::newest(3);
     let before = term(&bench, 1);
-    (1..=3).for_each(|node| bench.server_mut(node).apply_backpressure(true));
-    bench.run_for(9_000);
+    (2..=3).for_each(|node| bench.server_mut(node).apply_backpressure(true));
+    bench.run_for(1_000);
+    bench.server_mut(1).apply_backpressure(true);
+    bench.run_for(60_000);
     assert_eq!(term(&bench, 1), before);
-    bench.run_for(2_000);
+    bench.server_mut(2).apply_backpressure(false);
+    bench.run_for(1_000);
+    assert_eq!(bench.leader_among(&[1, 2, 3]), Some(2));
+
+    bench.server_mut(3).apply_backpressure(false);
+    bench.server_mut(2).apply_backpressure(true);
+    bench.run_for(9_000);
     assert_eq!(term(&bench, 1), before.next());
-    bench.run_for(60_000); // the next transfers come after 20, 40 and 80 seconds
-    assert_eq!(term(&bench, 1), Term(before.0 + 3));
+    bench.run_for(2_000);
+    assert_eq!(bench.leader_among(&[1, 2, 3]), Some(3));
+}
+
+#[test]
+fn a_stopping_leader_tries_another_voter_if_the_first_does_not_take_over() {
+    let mut bench = Bench::newest(3);
+    bench.run_for(100);
+    bench.lose(|it| matches!(it, Content::Raft { message: Message::TimeoutNow, .. }));
+    bench.server_mut(1).prepare_for_shutdown();
+    for _ in 0..400 {
+        bench.run_for(1);
+        assert!(!bench.server(1).is_drained());
+    }
+    bench.lose(|_| false);
+    bench.run_for(400);
+    assert_eq!(bench.leader_among(&[1, 2, 3]), Some(2));
+    assert!(bench.server(1).is_drained());
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod incarnations;
 mod initial_members;
 mod integrity;
 mod kinds;
+mod leader_choice;
 mod leases;
 mod levels;
 mod lifecycle;

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use messages::field_hashes::{FieldHash, FieldHashes};
 use messages::frame::Header;
 use messages::health::{
-    CheckDepth, ClientAccess, ConsistencyCheck, DataCondition, HealthReport, PasswordFingerprint,
-    StateDigest, UpgradeConsent,
+    CheckDepth, ClientAccess, ConsistencyCheck, DataCondition, Handicap, HealthReport,
+    PasswordFingerprint, StateDigest, UpgradeConsent,
 };
 use messages::link_trials::TrialMessage;
 use messages::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange, OutcomeRecord};
@@ -394,6 +394,9 @@ fn server_cases() -> Vec<Case> {
             "content/health/password",
             admitting(ClientAccess::Password(PasswordFingerprint(u64::MAX))),
         ),
+        case("content/health/slow_disk", handicapped(Handicap::SlowDisk)),
+        case("content/health/slow_links", handicapped(Handicap::SlowLinks)),
+        case("content/health/held_up", handicapped(Handicap::HeldUp)),
         case("content/outcomes/records", {
             let kinds =
                 [DigestKind::Absent, DigestKind::Cheap, DigestKind::Costly, DigestKind::Pending];
@@ -607,6 +610,7 @@ fn health(sentinel: &str) -> Content {
         upgrade_consent: UpgradeConsent::Unknown,
         fitness: Fitness::Fit,
         client_access: ClientAccess::Unknown,
+        handicap: Handicap::None,
         sentinel_address: sentinel.to_owned(),
     })
 }
@@ -617,6 +621,10 @@ fn consenting(upgrade_consent: UpgradeConsent) -> Content {
 
 fn admitting(client_access: ClientAccess) -> Content {
     Content::HealthReport(HealthReport { client_access, ..HealthReport::default() })
+}
+
+fn handicapped(handicap: Handicap) -> Content {
+    Content::HealthReport(HealthReport { handicap, ..HealthReport::default() })
 }
 
 fn with_fitness(fitness: Fitness) -> Content {

@@ -41,7 +41,8 @@ impl<W: Workload> World<W> {
                     if members.is_joint() && !members.next_voters.contains(&id) {
                         coverage.add(Mark::LeaderRemoved);
                     }
-                    self.observed.successor = Some((*to, term));
+                    let before = self.observed.successor.replace((*to, term));
+                    self.observed.transfers += usize::from(before != Some((*to, term)));
                 }
                 Decision::Installed(_) if !replica.is_voter() => {
                     self.observed.nodes[node].learnt = true;

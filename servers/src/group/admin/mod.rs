@@ -1,43 +1,26 @@
-//! Leadership transfers, membership changes and upgrades.
+//! Requests to transfer leadership, to change the members and to raise the level.
 //!
 //! [`requests`] passes these to the Raft core, and waits for their results. Most come from an
 //! operator. A server also makes its own: [`auto_upgrade`] decides when the level rises, and
-//! `leader_priority`, `link_trials` and `slow_disk` let a better node lead.
+//! [`leadership`](super::leadership) lets a better node lead.
 
 pub mod auto_upgrade;
-pub(super) mod leader_priority;
 pub mod levels;
-pub(super) mod link_trials;
 pub mod requests;
-pub mod slow_disk;
 
 use messages::NodeId;
 use messages::health::ClientAccess;
 use states::Time;
 
 use self::auto_upgrade::AutoUpgrade;
-use self::leader_priority::LeaderPriority;
-use self::link_trials::LinkTrials;
 use self::requests::AdminRequests;
-use self::slow_disk::SlowDisk;
 use crate::group::health::client_access::{AccessMismatch, DefaultUser};
 use crate::group::settings::ServerSettings;
 
 /// A server's admin requests, and the state from which it decides to make its own.
 pub(super) struct AdminTables {
     pub requests: AdminRequests,
-    pub preference: LeaderPriority,
-    pub slow_disk: SlowDisk,
-    pub trials: LinkTrials,
     pub upgrade: AutoUpgrade,
-    /// When a leader that is throttled or refuses clients may next try to transfer leadership.
-    pub next_resign_attempt: Time,
-    /// Since when backpressure has kept this node from applying entries, if it does.
-    pub throttled_since: Option<Time>,
-    /// This leader cannot serve writes, and does not reach the only nodes that could take over.
-    pub must_step_down: bool,
-    /// The last other node that this node has known as the leader.
-    pub previous_leader: Option<NodeId>,
     /// When this node may next propose a version of the application.
     pub next_version_proposal: Time,
     /// When this node may next try to log the initial members.
@@ -60,14 +43,7 @@ impl AdminTables {
     pub fn new(settings: &ServerSettings, now: Time) -> AdminTables {
         AdminTables {
             requests: AdminRequests::new(settings.max_busy),
-            preference: LeaderPriority::new(settings.priority),
-            slow_disk: SlowDisk::default(),
-            trials: LinkTrials::default(),
             upgrade: AutoUpgrade::new(settings),
-            next_resign_attempt: now,
-            throttled_since: None,
-            must_step_down: false,
-            previous_leader: None,
             next_version_proposal: now,
             next_log_members_attempt: now,
             client_access: ClientAccess::Unknown,

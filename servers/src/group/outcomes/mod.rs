@@ -66,8 +66,6 @@ pub(super) struct OutcomeTables {
     pub fitness: Fitness,
     /// Until when this node leaves the election to nodes whose state is certain.
     pub defers_until: Time,
-    /// When this leader last began to transfer leadership to a node of an older version.
-    pub older_version_transfer_at: Option<Time>,
     /// The version in force in the state that this node has loaded, or has last asked to save.
     pub saved_version: u32,
     /// This node has replayed what it had, and so knows the version in force.

@@ -142,7 +142,9 @@ impl<M: StateMachine> Server<M> {
                 self.requests.durable_copies.on_durable_indexes(held, self.now)
             }
             Content::Outcomes(message) => self.on_outcome_message(from, message),
-            Content::LinkTrial(message) => self.on_trial_message(from, message),
+            Content::LinkTrial(message) => {
+                self.leadership.trials.on_message(from, message, &self.raft, self.now);
+            }
             Content::Forward(forward) => self.on_forward(from, incarnation, forward),
             Content::ForwardReply(reply) => self.on_forward_reply(from, incarnation, reply),
             Content::ForwardReplyPart(part) => {

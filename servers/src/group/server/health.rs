@@ -213,6 +213,7 @@ impl<M: StateMachine> Server<M> {
             upgrade_consent: self.admin.upgrade.consent(),
             fitness: self.reported_fitness(),
             client_access: self.admin.client_access,
+            handicap: self.leadership.reported_handicap,
             ..report
         };
         for peer in Vec::from_iter(members.followers(id)) {

@@ -148,7 +148,6 @@ impl<M: StateMachine> Server<M> {
         if self.records_outcomes() {
             self.request_records();
             self.advance_repairs();
-            self.transfer_to_older_version();
         }
     }
 
@@ -237,8 +236,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns whether a leader must hold back new commands: until it has reproduced what was
-    /// decided, until the log records the first version, and while it transfers leadership to an
-    /// older program.
+    /// decided, and until the log records the first version.
     pub(super) fn holds_commands(&self) -> bool {
         let Some(verifier) = self.verifier().filter(|_| self.records_outcomes()) else {
             return false;
@@ -246,8 +244,7 @@ impl<M: StateMachine> Server<M> {
         self.state().role() == Role::Leader
             && (verifier.role() != VerifierRole::Decides
                 || self.applier.is_pristine()
-                || self.applier.is_outdated()
-                || self.is_transferring_to_older_version())
+                || self.applier.is_outdated())
     }
 
     /// Replaces the commands of a forwarded batch that this program cannot read with refusals.

@@ -6,15 +6,12 @@
 
 use messages::health::ClientAccess;
 use messages::{NodeId, NodeKind};
-use states::{Micros, Role};
+use states::Micros;
 
 use super::Server;
-use crate::group::admin::requests::Order;
 use crate::group::health::client_access::{AccessMismatch, DefaultUser};
 use crate::machine::StateMachine;
 
-/// Election timeouts between two transfer attempts. Requests wait during each attempt.
-const TRANSFER_INTERVAL_ELECTIONS: u64 = 4;
 /// Maximum time until a comparison notices a change of the members.
 const COMPARISON_INTERVAL: Micros = Micros(1_000_000);
 
@@ -64,18 +61,5 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn has_better_leader_than(&self, voter: NodeId) -> bool {
         let serves = |node| !self.refuses_clients(node) && self.is_healthy(node) == Some(true);
         self.refuses_clients(voter) && self.roster().data_voters().any(serves)
-    }
-
-    /// Transfers leadership if this node refuses clients that another voter would serve.
-    pub(super) fn transfer_if_refusing_clients(&mut self) {
-        if self.state().role() == Role::Leader
-            && self.has_better_leader_than(self.replica().id)
-            && !self.admin.requests.has_transfer()
-            && self.now >= self.admin.next_resign_attempt
-        {
-            let interval = Micros(TRANSFER_INTERVAL_ELECTIONS * self.replica().config.election.0);
-            self.admin.next_resign_attempt = self.now + interval;
-            self.administer(Order::HandOver(None));
-        }
     }
 }

@@ -199,7 +199,7 @@ impl<M: StateMachine> Server<M> {
         let led_by = self.state().leader(self.replica()).zip(Some(self.replica().term()));
         if std::mem::replace(&mut self.requests.led_by, led_by) != led_by {
             self.reset_log_admission();
-            self.reset_link_trials();
+            self.leadership.trials.reset();
             for id in self.requests.forwarded.to_requeue(&self.requests.pending, led_by.is_some()) {
                 self.requeue(id);
             }

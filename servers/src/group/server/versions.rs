@@ -2,21 +2,16 @@
 //! proposed. Must never raise it before every data node has reported that version since its last
 //! start.
 
-use messages::outcomes::Fitness;
 use messages::{Item, NodeId};
-use states::{Input, Micros, Role};
+use states::{Input, Role};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
-use crate::group::admin::requests::Order;
 use crate::group::health::member_health::Versions;
 use crate::group::requests::no_ops::NO_OP;
 use crate::machine::StateMachine;
 use crate::os::log::info;
 use crate::storage::WalError;
-
-/// Time between two attempts to let an older version lead. Commands wait during one that fails.
-const OLDER_VERSION_TRANSFER_INTERVAL: Micros = Micros(2_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Checks that the node can continue.
@@ -101,62 +96,15 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the healthy data voters that could lead instead of this node, as (version, id)
-    /// pairs.
-    fn successors(&self) -> impl Iterator<Item = (u32, NodeId)> {
-        self.roster().data_voters().filter_map(|voter| {
-            let report =
-                self.peers.current_report(voter).filter(|it| it.fitness == Fitness::Fit)?;
-            let answers = self.is_healthy(voter) == Some(true)
-                || (self.outcomes.exchange.has_answered(voter) && !self.has_led_for_a_timeout());
-            answers.then_some((report.application_version, voter))
-        })
-    }
-
-    fn has_led_for_a_timeout(&self) -> bool {
+    pub(super) fn has_led_for_a_timeout(&self) -> bool {
         let election = self.replica().config.election;
         self.health.led_since.is_some_and(|since| self.now >= since + election)
     }
 
-    /// Returns the voter that should lead next, if the programs of the voters make a difference.
-    pub(super) fn preferred_successor(&self) -> Option<NodeId> {
-        let is_special = |voter| {
-            self.peers.current_report(voter).is_some_and(|report| {
-                report.fitness != Fitness::Fit
-                    || report.application_version != self.settings.version
-            })
-        };
-        let matters = self.records_outcomes() && self.roster().data_voters().any(is_special);
-        self.successors().min().filter(|_| matters).map(|(_, voter)| voter)
-    }
-
-    /// Returns whether a node runs a later version than this one, so that it should not lead.
-    pub(super) fn runs_newer_version(&self, node: NodeId) -> bool {
-        self.records_outcomes() && self.version_of(node) > Some(self.settings.version)
-    }
-
-    /// Transfers leadership to a node that runs an older version, while this node's version is not
-    /// in force yet. Such a leader refuses the commands that older nodes cannot read.
-    pub(super) fn transfer_to_older_version(&mut self) {
-        let may_try = self
-            .outcomes
-            .older_version_transfer_at
-            .is_none_or(|at| self.now >= at + OLDER_VERSION_TRANSFER_INTERVAL);
-        if self.settings.version > self.applier.sessions().version()
-            && self.state().role() == Role::Leader
-            && may_try
-            && !self.admin.requests.has_transfer()
-            && let Some((version, voter)) = self.successors().min()
-            && version < self.settings.version
-        {
-            info!("transferring leadership to a node that still runs version {version}");
-            self.outcomes.older_version_transfer_at = Some(self.now);
-            self.administer(Order::HandOver(Some(voter)));
-        }
-    }
-
-    pub(super) fn is_transferring_to_older_version(&self) -> bool {
-        self.outcomes.older_version_transfer_at == Some(self.now)
-            && self.admin.requests.has_transfer()
+    /// Returns by how many versions a program is ahead of the one in force, if that matters for who
+    /// should lead.
+    pub(super) fn versions_ahead(&self, version: u32) -> u32 {
+        let ahead = version.saturating_sub(self.applier.sessions().version());
+        if ahead > 0 && self.records_outcomes() { ahead } else { 0 }
     }
 }

@@ -31,7 +31,10 @@ impl<M: StateMachine> Server<M> {
             return self.reply(id, outcome);
         }
         let request = self.remove_request(id).expect("it waits");
-        self.note_timeout(&request);
+        if let Some((leader, _)) = self.requests.led_by {
+            self.leadership.trials.on_timeout(&request, leader, &self.raft, self.now);
+            self.send_trial_messages();
+        }
         if let Requester::Client(token) = request.requester {
             let outcome = match request.stage {
                 RequestStage::Unplaced { .. } if self.follows_below_min_level() => {

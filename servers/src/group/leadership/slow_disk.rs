@@ -1,10 +1,10 @@
-//! Detects that this node's disk lags behind those of a majority. A leader then transfers
-//! leadership, and a follower stands for election later than others. A leader's own disk is not
-//! needed to commit, but all other nodes wait for that disk when they lack entries, and the
-//! leader's log fills the memory meanwhile.
+//! Detects that this node's disk lags behind those of a majority. Another node should then lead,
+//! and a follower stands for election later than others. A leader's own disk is not needed to
+//! commit, but all other nodes wait for that disk when they lack entries, and the leader's log fills
+//! the memory meanwhile.
 //!
 //! The disk is only compared with the others: if all are slow, as on a busy machine, another leader
-//! gains nothing. Must never make leadership flap.
+//! gains nothing.
 
 use messages::LogIndex;
 use states::{Input, Micros, Replica, Time};
@@ -15,8 +15,8 @@ const SLOW_THRESHOLD: Micros = Micros(100_000);
 const HEALTHY_AFTER: Micros = Micros(500_000);
 /// How long the disk must stay slow before another node should lead.
 const LAGGING_AFTER: Micros = Micros(1_000_000);
-/// Minimum time between two leadership transfers because of a slow disk.
-const TRANSFER_COOLDOWN: Micros = Micros(60_000_000);
+/// Minimum time for which a disk that has lagged must keep up to be trusted again.
+const TIME_TO_REGAIN_TRUST: Micros = Micros(60_000_000);
 /// Number of entries that a disk must store in time to be trusted again. An idle disk proves
 /// nothing.
 const ENTRIES_TO_REGAIN_TRUST: u64 = 20;
@@ -28,7 +28,6 @@ pub struct SlowDisk {
     awaited: Option<(LogIndex, Time)>,
     /// Since when the disk has been slow, and when that was last seen.
     slow: Option<(Time, Time)>,
-    cooldown_until: Time,
     /// When a disk that has lagged was last slow, and how far the log was committed then.
     doubt: Option<(Time, LogIndex)>,
 }
@@ -56,26 +55,17 @@ impl SlowDisk {
             self.doubt = Some((now, commit));
         }
         self.doubt.take_if(|(at, then)| {
-            now >= *at + TRANSFER_COOLDOWN && durable.0 >= then.0 + ENTRIES_TO_REGAIN_TRUST
+            now >= *at + TIME_TO_REGAIN_TRUST && durable.0 >= then.0 + ENTRIES_TO_REGAIN_TRUST
         });
     }
 
-    /// Returns whether the disk has lagged, and has not yet proved that it keeps up. The proof
-    /// takes at least as long as the cooldown between two leadership transfers.
+    /// Returns whether the disk has lagged, and has not yet proved that it keeps up.
     pub fn is_in_doubt(&self) -> bool {
         self.doubt.is_some()
     }
 
-    fn lags(&self) -> bool {
+    /// Returns whether the disk lags right now.
+    pub fn lags(&self) -> bool {
         self.slow.is_some_and(|(began, seen)| seen - began >= LAGGING_AFTER)
-    }
-
-    /// Returns whether another node is to lead now.
-    pub fn should_transfer(&mut self, now: Time) -> bool {
-        if self.lags() && now >= self.cooldown_until {
-            self.cooldown_until = now + TRANSFER_COOLDOWN;
-            return true;
-        }
-        false
     }
 }

@@ -1,9 +1,7 @@
-//! Finds out whether another voter would replicate much faster than the leader ("Giving way" in
-//! `docs/internals/design.md`). Timeouts alone do not show that, since overload causes them too.
+//! The probes of a trial, and the comparison of their results.
 //!
-//! After a timeout, all voters send ever larger probes to each other. A voter's *reach* is the size
-//! of the largest probe that a quorum returns in time. For a follower, that quorum excludes the
-//! leader.
+//! The voters send ever larger probes to each other. A voter's *reach* is the size of the largest
+//! probe that a quorum returns in time. For a follower, that quorum excludes the leader.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +16,6 @@ const GROWTH_STEPS: u32 = 4;
 const PROBES_PER_TIMEOUT: u64 = 8;
 /// A trial lasts for this fraction of the client timeout.
 const TRIALS_PER_TIMEOUT: u64 = 2;
-/// Number of client timeouts without a trial after no voter has proved better than the leader.
-const COOLDOWN_TIMEOUTS: u64 = 2;
 /// Number of trials in a row that the leader must lose. A single trial may coincide with the end of
 /// a burst.
 const TRIALS_TO_LOSE: u32 = 2;
@@ -143,25 +139,5 @@ impl TrialSeries {
             true => TrialConclusion::GiveWay(certainly_better),
             false => TrialConclusion::Repeat,
         }
-    }
-}
-
-/// What a node remembers about link trials.
-#[derive(Debug, Default)]
-pub struct LinkTrials {
-    pub probing: Option<ProbeState>,
-    /// The leader's trials, while it holds any.
-    pub series: Option<TrialSeries>,
-    /// Until when timeouts cause no trial.
-    pub cooldown_until: Time,
-    /// When this follower's forwarded requests began to time out, and when the last one did.
-    pub timeouts: Option<(Time, Time)>,
-}
-
-impl LinkTrials {
-    /// Ends the leader's trials and suspends new ones for a while, since probes add to the load.
-    pub fn suspend(&mut self, now: Time, client_timeout: Micros) {
-        (self.series, self.probing) = (None, None);
-        self.cooldown_until = now + Micros(COOLDOWN_TIMEOUTS * client_timeout.0);
     }
 }

@@ -1,16 +1,13 @@
-//! Lets the voter with the highest priority lead. A follower that is fit to lead sends offers to
-//! its leader. The leader transfers leadership once the offers have arrived steadily and their
-//! sender keeps up with the log.
+//! Tells the leader which voters have a priority. A follower that is fit to lead sends it offers.
+//! They are worth a transfer once they have arrived steadily, and their sender keeps up with the log.
 //!
-//! Must never make leadership flap: a node whose disk may be slow makes no offers, and a node that
-//! has lost leadership, for whatever reason, backs off for longer each time.
+//! A node that has lost leadership, for whatever reason, makes no offers for a while, and for longer
+//! each time.
 
 use std::collections::BTreeMap;
 
-use messages::{LogIndex, NodeId, Term};
+use messages::{LogIndex, NodeId};
 use states::{Micros, Raft, Role, Time};
-
-use crate::os::log::info;
 
 /// Interval between a follower's offers. Heartbeats wake the follower often enough for this.
 const OFFER_INTERVAL: Micros = Micros(250_000);
@@ -23,13 +20,10 @@ const INITIAL_BACKOFF: Micros = Micros(10_000_000);
 /// The longest backoff. After this long without a backoff, the next one starts at `INITIAL_BACKOFF`
 /// again.
 const MAX_BACKOFF: Micros = Micros(640_000_000);
-/// Time before a leader retries a transfer. Writes wait during an attempt that fails.
-const TRANSFER_RETRY_DELAY: Micros = Micros(60_000_000);
 
-/// The state of priority-based leadership: this node's own offers, and those that it receives as
-/// leader.
+/// This node's own offers, and those that it receives as leader.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderPriority {
+pub(crate) struct Offers {
     priority: u64,
     next_offer: Time,
     /// The commit index at the last offer. The node must have applied up to here before its next
@@ -39,9 +33,7 @@ pub(crate) struct LeaderPriority {
     was_candidate_or_leader: bool,
     /// The length of the last backoff, and when it ends.
     backoff: Option<(Micros, Time)>,
-    offers: BTreeMap<NodeId, Offer>,
-    /// The term in which this node last began to transfer leadership, and when.
-    last_transfer: Option<(Term, Time)>,
+    received: BTreeMap<NodeId, Offer>,
 }
 
 /// The last offer of a follower.
@@ -55,13 +47,13 @@ struct Offer {
     since: Time,
 }
 
-impl LeaderPriority {
-    pub fn new(priority: u64) -> LeaderPriority {
-        LeaderPriority { priority, ..LeaderPriority::default() }
+impl Offers {
+    pub fn new(priority: u64) -> Offers {
+        Offers { priority, ..Offers::default() }
     }
 
     /// Returns the leader if an offer is to be sent to it in this turn.
-    pub fn offer(
+    pub fn make(
         &mut self,
         now: Time,
         raft: &Raft,
@@ -93,37 +85,31 @@ impl LeaderPriority {
         self.backoff = Some((length, self.next_offer));
     }
 
-    /// Records an offer. Returns whether this node should transfer leadership to its sender now.
-    pub fn accepts(&mut self, from: NodeId, priority: u64, now: Time, raft: &Raft) -> bool {
-        let (state, replica) = (raft.state(), &raft.replica);
-        let Some(matched) = state.match_index(from) else { return false };
-        let members = replica.membership();
-        if priority <= self.priority || !members.is_voter(from) || state.is_follower_disk_full(from)
-        {
-            return false;
-        }
-        self.offers
-            .retain(|_, offer| now < offer.received_at + OFFER_INTERVAL + replica.config.election);
-        let kept_up = self.offers.get(&from).filter(|last| matched >= last.commit);
-        let since = kept_up.map_or(now, |last| last.since);
-        let commit = replica.commit_index();
-        self.offers.insert(from, Offer { priority, received_at: now, commit, since });
-        let is_better =
-            |other: &Offer| other.priority > priority && other.since < other.received_at;
-        let waits = self
-            .last_transfer
-            .is_some_and(|(term, at)| term == replica.term() && now < at + TRANSFER_RETRY_DELAY);
-        let is_busy = members.is_joint() || state.transfer_target().is_some();
-        if now < since + MIN_STEADY_TIME || self.offers.values().any(is_better) || waits || is_busy
-        {
-            return false;
-        }
-        info!(
-            "transferring leadership to a node with a higher priority ({priority}; this node has \
-             {})",
-            self.priority
-        );
-        self.last_transfer = Some((replica.term(), now));
-        true
+    /// Records an offer, if this node leads.
+    pub fn receive(&mut self, from: NodeId, priority: u64, raft: &Raft, now: Time) {
+        let Some(matched) = raft.state().match_index(from) else { return };
+        self.forget_old(raft, now);
+        let kept_up = self.received.get(&from).filter(|last| matched >= last.commit);
+        let (since, commit) = (kept_up.map_or(now, |last| last.since), raft.replica.commit_index());
+        self.received.insert(from, Offer { priority, received_at: now, commit, since });
+    }
+
+    /// Drops the offers that their senders have not repeated.
+    pub fn forget_old(&mut self, raft: &Raft, now: Time) {
+        let lifetime = Micros(OFFER_INTERVAL.0 + raft.replica.config.election.0);
+        self.received.retain(|_, offer| now < offer.received_at + lifetime);
+    }
+
+    /// Returns whether some node offers with a higher priority than this one has.
+    pub fn has_higher(&self) -> bool {
+        self.received.values().any(|offer| offer.priority > self.priority)
+    }
+
+    /// Returns the priority of a voter that offers and keeps up, or else zero; and whether it has
+    /// done so for long enough. A change of the voters comes first.
+    pub fn of(&self, voter: NodeId, raft: &Raft) -> (u64, bool) {
+        let offer = self.received.get(&voter).filter(|it| it.since < it.received_at);
+        let is_steady = offer.is_some_and(|it| it.received_at >= it.since + MIN_STEADY_TIME);
+        (offer.map_or(0, |it| it.priority), is_steady && !raft.replica.membership().is_joint())
     }
 }

@@ -1,0 +1,120 @@
+//! Lets the best voter lead.
+//!
+//! [`choice`] decides, from facts about each voter. The other modules only find those facts:
+//! [`slow_disk`], `link_trials` and `priority`. A node tells the others its own [`Handicap`], so
+//! that every leader ranks the voters alike.
+
+pub mod choice;
+pub(super) mod link_trials;
+pub(super) mod priority;
+pub mod slow_disk;
+
+use messages::health::Handicap;
+use messages::{NodeId, Term};
+use states::{Micros, Time};
+
+use self::choice::{Attempts, Choice, Contender, Drawback, choose};
+use self::link_trials::LinkTrials;
+use self::priority::Offers;
+use self::slow_disk::SlowDisk;
+use crate::group::settings::ServerSettings;
+use crate::os::log::{info, warn};
+
+/// How long a node reports slow links after it has lost its trials. Only a leader holds any, so it
+/// cannot find out sooner that they have recovered.
+const SLOW_LINKS_MEMORY: Micros = Micros(60_000_000);
+
+/// What a node remembers in order to decide who should lead.
+pub(super) struct LeadershipTables {
+    pub offers: Offers,
+    pub slow_disk: SlowDisk,
+    pub trials: LinkTrials,
+    /// The handicap in this node's health reports.
+    pub reported_handicap: Handicap,
+    /// This leader cannot serve writes, and does not reach the only nodes that could take over.
+    pub must_step_down: bool,
+    max_busy: Micros,
+    /// Since when backpressure has kept this node from applying entries, if it does.
+    throttled_since: Option<Time>,
+    is_held_up: bool,
+    has_slow_links_until: Time,
+    attempts: (Term, Attempts),
+}
+
+impl LeadershipTables {
+    pub fn new(settings: &ServerSettings) -> LeadershipTables {
+        LeadershipTables {
+            offers: Offers::new(settings.priority),
+            slow_disk: SlowDisk::default(),
+            trials: LinkTrials::new(settings),
+            reported_handicap: Handicap::None,
+            must_step_down: false,
+            max_busy: settings.max_busy,
+            throttled_since: None,
+            is_held_up: false,
+            has_slow_links_until: Time(0),
+            attempts: Default::default(),
+        }
+    }
+
+    /// Notes whether this node waits for a snapshot before it applies entries, and whether its
+    /// snapshots have failed for so long that it refuses writes.
+    pub fn observe_snapshots(&mut self, is_throttled: bool, lacks_snapshots: bool, now: Time) {
+        self.throttled_since = is_throttled.then(|| self.throttled_since.unwrap_or(now));
+        self.is_held_up = lacks_snapshots
+            || self.throttled_since.is_some_and(|since| now > since + self.max_busy);
+    }
+
+    /// Notes that this leader has lost its link trials.
+    pub fn observe_slow_links(&mut self, now: Time) {
+        self.has_slow_links_until = now + SLOW_LINKS_MEMORY;
+    }
+
+    /// Returns what the others should hold against this node. A slow disk or link counts for a
+    /// while after it was last seen, or one that comes and goes would move the leadership each time.
+    pub fn handicap(&self, now: Time) -> Handicap {
+        match () {
+            () if self.is_held_up => Handicap::HeldUp,
+            () if now < self.has_slow_links_until => Handicap::SlowLinks,
+            () if self.slow_disk.is_in_doubt() => Handicap::SlowDisk,
+            () => Handicap::None,
+        }
+    }
+
+    /// Returns the gravest fault of the disk or the snapshots that this node has right now.
+    pub fn present_fault(&self) -> Option<Drawback> {
+        let slow_disk = self.slow_disk.lags().then_some(Drawback::SlowDisk);
+        self.is_held_up.then_some(Drawback::HeldUp).or(slow_disk)
+    }
+
+    /// Decides whether the leader of this term should give way.
+    pub fn choose(
+        &self,
+        term: Term,
+        leader: &Contender,
+        others: &[Contender],
+        now: Time,
+    ) -> Choice {
+        match &self.attempts {
+            (of, attempts) if *of == term => choose(leader, others, attempts, now),
+            _ => choose(leader, others, &Attempts::default(), now),
+        }
+    }
+
+    /// Records and logs that a transfer begins.
+    pub fn on_transfer(&mut self, term: Term, to: NodeId, reason: Drawback, now: Time) {
+        if self.attempts.0 != term {
+            self.attempts = (term, Attempts::default());
+        }
+        self.attempts.1.record(to, reason, now);
+        match reason {
+            Drawback::LowerPriority => info!("giving way to a node with a higher priority"),
+            Drawback::NewerVersion => info!("giving way to a node that runs an older version"),
+            Drawback::SlowLinks => warn!(
+                "giving up leadership, because writes time out and the links between the other nodes \
+                 are much faster: check the speed and the MTU of this host's links"
+            ),
+            _ => {} // the fault has a message of its own
+        }
+    }
+}
