@@ -21,4 +21,5 @@ pub mod server;
 pub use client::dialer::{Dialer, Unanswered};
 pub use protocol::resp::Reply;
 pub use server::forwarding::Caller;
+pub use server::frontend::{Forwarding, Frontend, NotCaughtUp};
 pub use server::node::{Admin, AdminSettings, Certificates, Present};

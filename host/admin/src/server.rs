@@ -1,5 +1,6 @@
-//! The server side of the `RAFT.*` commands. [`Admin`](node::Admin) represents a running node, and
-//! the other modules implement its commands, metrics and probes.
+//! The server side of the `RAFT.*` commands. [`Admin`](node::Admin) represents a running node.
+//! [`Admin::dispatch`](node::Admin::dispatch) routes its commands, and the other modules implement
+//! them, its metrics and its probes.
 
 mod archives;
 pub mod audit;
@@ -8,6 +9,7 @@ pub mod commands;
 mod embedded;
 mod embedded_requests;
 pub(crate) mod forwarding;
+pub(crate) mod frontend;
 mod health;
 #[cfg(feature = "http")]
 pub mod http;

@@ -1,5 +1,7 @@
 //! The table of the commands that the server answers itself. `store::rows` has the others.
 
+mod admin_kinds;
+
 use store::arguments::Arguments;
 use store::categories::{
     ADMIN, BLOCKING, CONNECTION, Categories, DANGEROUS, FAST, NONE, PUBSUB, TRANSACTION,
@@ -10,12 +12,14 @@ use store::rows::{KeyUses, NO_KEY, NO_KEYS, WATCHED, keys};
 use store::subscriptions::SubscriptionKind::{self, Channel, Pattern, Shard};
 use store::users::AccessRequest;
 
+use self::admin_kinds::Placement::{self, Anywhere, EndsBatch, OutsideMulti};
+pub use self::admin_kinds::Power;
+use self::admin_kinds::Power::{Change, Digests, Export, Inspect, Maintain, StaleExport, Takeover};
 use crate::connection_state::{Call, ConnectionState};
 use crate::fetch::Fetch;
-use crate::handlers::raft_commands::admin_reply;
 use crate::handlers::{
-    acl, backup, clients, cluster, durability, info, latency, memory, parameters, raft_commands,
-    replication, role, slowlog, tracking, traffic,
+    acl, clients, cluster, durability, info, latency, memory, parameters, replication, role,
+    slowlog, tracking, traffic,
 };
 
 /// A command, or a subcommand, which is named `container|subcommand`.
@@ -38,6 +42,8 @@ pub enum Handler {
     Function(fn(&mut ConnectionState, Call)),
     /// A function of `catalog`. It reads this table, so the table does not refer to it.
     Catalog(CatalogCommand),
+    /// The dispatcher in `host/admin`, whose reply is fetched before.
+    Admin,
 }
 
 /// A command that asks about other commands, and is executed by `catalog`.
@@ -61,6 +67,8 @@ pub enum Kind {
     Plain,
     /// The node must fetch this information first.
     Fetch(Fetch),
+    /// An administrative command, which the node executes.
+    Admin(Power, Placement),
     /// The command changes how later requests are executed.
     Mode,
     /// The command may change the connection's user.
@@ -102,7 +110,6 @@ pub enum SessionCommand {
 
 use Kind::{Clients, Container, LargeReply, Mode, Plain, Session, Subscription};
 
-const ADMIN_REQUEST: Kind = Kind::Fetch(Fetch::AdminRequest);
 const REPLY_OK: fn(&mut ConnectionState, Call) = ConnectionState::reply_ok;
 
 /// The commands that the server answers itself.
@@ -162,20 +169,20 @@ pub static COMMANDS: &[Command] = &[
     command("replconf", -1, ADMIN, Kind::MessageStream, replication::replconf),
     command("sync", 1, ADMIN, Kind::MessageStream, replication::sync),
     command("psync", -3, ADMIN, Kind::MessageStream, replication::sync),
-    command("raft.status", -1, ADMIN, Kind::Fetch(Fetch::Files), raft_commands::status),
-    command("raft.history", 1, ADMIN, Plain, raft_commands::history),
-    command("raft.record", 2, ADMIN, Plain, raft_commands::record),
+    admin("raft.status", -1, Inspect, EndsBatch),
+    admin("raft.history", 1, Inspect, Anywhere),
+    admin("raft.record", 2, Inspect, Anywhere),
     command("raft.traffic", 2, ADMIN, Clients, traffic::traffic),
     command("raft.staleness", 2, CONNECTION.union(FAST), Mode, ConnectionState::staleness),
-    command("raft.position", 1, CONNECTION.union(FAST), Plain, raft_commands::position),
-    command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), raft_commands::log),
-    command("raft.snapshot", 1, ADMIN, Kind::Fetch(Fetch::Snapshot), raft_commands::snapshot),
-    command("raft.verify", 1, ADMIN, Kind::Fetch(Fetch::Verification), raft_commands::verify),
+    command("raft.position", 1, CONNECTION.union(FAST), Plain, ConnectionState::position),
+    admin("raft.log", 2, Inspect, Anywhere),
+    admin("raft.snapshot", 1, Maintain, Anywhere),
+    admin("raft.verify", 1, Maintain, Anywhere),
     command("raft.backup", -2, NONE, Container(BACKUP), REPLY_OK),
-    command("raft.upgrade", 1, ADMIN, Kind::Fetch(Fetch::Upgrade), raft_commands::upgrade),
-    command("raft.transfer", -1, ADMIN, ADMIN_REQUEST, admin_reply),
-    command("raft.takeover", -1, ADMIN, Kind::Fetch(Fetch::Takeover), admin_reply),
-    command("raft.set", 3, ADMIN, ADMIN_REQUEST, admin_reply),
+    admin("raft.upgrade", 1, Change, Anywhere),
+    admin("raft.transfer", -1, Change, OutsideMulti),
+    admin("raft.takeover", -1, Takeover, OutsideMulti),
+    admin("raft.set", 3, Change, OutsideMulti),
     command("raft.member", -2, NONE, Container(MEMBER), REPLY_OK),
     command("raft.session", -2, NONE, Container(SESSION), REPLY_OK),
     command("raft.do", -4, DANGEROUS, Session(SessionCommand::Do), REPLY_OK),
@@ -283,13 +290,13 @@ const LATENCY: &[Command] = &[
 ];
 
 const BACKUP: &[Command] = &[
-    command("raft.backup|begin", -2, ADMIN, Kind::Fetch(Fetch::Backup), backup::on_begin),
-    command("raft.backup|stale", 2, ADMIN, Kind::Fetch(Fetch::StaleBackup), backup::on_begin),
-    command("raft.backup|digests", -2, ADMIN, Kind::Fetch(Fetch::Digests), admin_reply),
-    command("raft.backup|read", 2, ADMIN, Kind::Fetch(Fetch::BackupChunk), backup::on_read),
-    command("raft.backup|log", -2, ADMIN, Kind::Fetch(Fetch::Archive), admin_reply),
-    command("raft.backup|report", 3, ADMIN, Kind::Fetch(Fetch::Archive), admin_reply),
-    command("raft.backup|forget", 2, ADMIN, Kind::Fetch(Fetch::Archive), admin_reply),
+    admin("raft.backup|begin", -2, Export, OutsideMulti),
+    admin("raft.backup|stale", 2, StaleExport, OutsideMulti),
+    admin("raft.backup|digests", -2, Digests, OutsideMulti),
+    admin("raft.backup|read", 2, Inspect, EndsBatch),
+    admin("raft.backup|log", -2, Export, OutsideMulti),
+    admin("raft.backup|report", 3, Export, OutsideMulti),
+    admin("raft.backup|forget", 2, Export, OutsideMulti),
 ];
 
 const SESSION: &[Command] = &[
@@ -298,11 +305,11 @@ const SESSION: &[Command] = &[
 ];
 
 const MEMBER: &[Command] = &[
-    command("raft.member|add", -8, ADMIN, ADMIN_REQUEST, admin_reply),
-    command("raft.member|remove", -4, ADMIN, ADMIN_REQUEST, admin_reply),
-    command("raft.member|promote", 4, ADMIN, ADMIN_REQUEST, admin_reply),
-    command("raft.member|swap", 3, ADMIN, ADMIN_REQUEST, admin_reply),
-    command("raft.member|move", 6, ADMIN, ADMIN_REQUEST, admin_reply),
+    admin("raft.member|add", -8, Change, OutsideMulti),
+    admin("raft.member|remove", -4, Change, OutsideMulti),
+    admin("raft.member|promote", 4, Change, OutsideMulti),
+    admin("raft.member|swap", 3, Change, OutsideMulti),
+    admin("raft.member|move", 6, Change, OutsideMulti),
 ];
 
 const fn command(
@@ -324,6 +331,12 @@ const fn lookup(
     lookup: CatalogCommand,
 ) -> Command {
     Command { name, arity, categories, kind, handler: Handler::Catalog(lookup) }
+}
+
+/// Builds the table row of an administrative command.
+const fn admin(name: &'static str, arity: i32, power: Power, placement: Placement) -> Command {
+    let kind = Kind::Admin(power, placement);
+    Command { name, arity, categories: ADMIN, kind, handler: Handler::Admin }
 }
 
 /// Finds a command by its name, in any case.
@@ -410,10 +423,8 @@ impl Command {
     /// still be refused. All other commands have short replies.
     pub fn may_be_skipped(&self) -> bool {
         match self.kind {
-            Kind::Fetch(fetch) => !matches!(
-                fetch,
-                Fetch::AdminRequest | Fetch::Takeover | Fetch::Upgrade | Fetch::ClusterConfigChange
-            ),
+            Kind::Fetch(fetch) => fetch != Fetch::ClusterConfigChange,
+            Kind::Admin(power, _) => !matches!(power, Change | Takeover),
             kind => {
                 matches!(
                     kind,
@@ -441,21 +452,17 @@ impl Command {
                 | Kind::MessageStream
                 | Kind::Reset
                 | Kind::Quit
-                | Kind::Fetch(Fetch::Backup | Fetch::StaleBackup | Fetch::BackupChunk)
-                | Kind::Fetch(Fetch::Archive | Fetch::Digests | Fetch::Files)
-                | Kind::Fetch(
-                    Fetch::ClusterConfigChange | Fetch::ReplicationCount | Fetch::Takeover
-                )
+                | Kind::Admin(_, EndsBatch | OutsideMulti)
+                | Kind::Fetch(Fetch::ClusterConfigChange | Fetch::ReplicationCount)
         );
-        is_last || self.may_have_large_reply() || self.is_admin_request()
+        is_last || self.may_have_large_reply()
     }
 
-    /// Returns whether the command or its subcommands are admin requests to the leader.
-    pub fn is_admin_request(&self) -> bool {
-        match self.kind {
-            Kind::Fetch(fetch) => fetch == Fetch::AdminRequest,
-            Container(subcommands) => subcommands.iter().any(Command::is_admin_request),
-            _ => false,
+    /// Returns whether an administrative command with these arguments is refused inside `MULTI`.
+    pub fn is_refused_inside_multi(&self, arguments: &[Vec<u8>]) -> bool {
+        match (self.name, arguments) {
+            ("raft.status", [whose]) => whose.eq_ignore_ascii_case(b"leader"),
+            _ => matches!(self.kind, Kind::Admin(_, OutsideMulti)),
         }
     }
 

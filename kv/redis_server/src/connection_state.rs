@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use admin::server::backup::Backup;
-use config::limits::Files;
 use messages::{LogIndex, LogPosition};
 use servers::group::api::{ANY_STALENESS, Status};
 use states::{Micros, Role};
@@ -88,12 +87,6 @@ pub struct NodeAccess<'a> {
     pub server: &'a RedisServer,
     /// Returns the node's status at this moment.
     pub status: &'a dyn Fn() -> Status,
-    /// Returns the status of the node and its cluster in JSON, with the size of the node's files.
-    pub describe: &'a dyn Fn(Option<Files>) -> Option<String>,
-    /// Returns what the node remembers of elections in JSON.
-    pub history: &'a dyn Fn() -> Option<String>,
-    /// Returns the record of the node's last minutes in JSON, from the item with this number on.
-    pub record: &'a dyn Fn(u64) -> Option<String>,
     /// The address of this host at which the client has connected.
     pub local_ip: Option<IpAddr>,
     /// Information that was fetched for the batch.
@@ -206,6 +199,14 @@ impl ConnectionState {
                     format!("ERR staleness is in milliseconds, from 1 to {MAX_STALENESS_MILLIS}");
                 reply::error(call.out, &error);
             }
+        }
+    }
+
+    /// Executes `RAFT.POSITION`.
+    pub fn position(&mut self, call: Call) {
+        match self.position {
+            Some(position) => reply::bulk(call.out, position.to_string().as_bytes()),
+            None => self.protocol.put_null(call.out),
         }
     }
 

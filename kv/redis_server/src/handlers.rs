@@ -1,7 +1,6 @@
 //! The commands that the server answers itself, each a function that `commands` lists.
 
 pub mod acl;
-pub mod backup;
 pub mod clients;
 pub mod cluster;
 pub mod durability;
@@ -10,7 +9,6 @@ pub mod info;
 pub mod latency;
 pub mod memory;
 pub mod parameters;
-pub mod raft_commands;
 pub mod replication;
 pub mod role;
 pub mod slowlog;

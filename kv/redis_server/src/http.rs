@@ -5,7 +5,9 @@ mod metrics;
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 
+use admin::Admin;
 use admin::server::http::{self, Monitored};
 use admin::server::metrics::count_leaders;
 use servers::group::status::Leadership;
@@ -21,13 +23,14 @@ use crate::server::RedisServer;
 pub struct Http<B> {
     server: Rc<RedisServer>,
     backend: Rc<B>,
+    admin: Arc<Admin>,
     leaders_seen: Cell<u64>,
 }
 
 impl<B: Backend> Http<B> {
     /// Creates an HTTP server that reports on this Redis server and its node.
-    pub fn new(server: Rc<RedisServer>, backend: Rc<B>) -> Http<B> {
-        Http { server, backend, leaders_seen: Cell::new(0) }
+    pub fn new(server: Rc<RedisServer>, backend: Rc<B>, admin: Arc<Admin>) -> Http<B> {
+        Http { server, backend, admin, leaders_seen: Cell::new(0) }
     }
 
     /// Answers requests until it is dropped. Must run where local tasks can be spawned.
@@ -40,12 +43,15 @@ impl<B: Backend> Http<B> {
 
 impl<B: Backend> Monitored for Http<B> {
     async fn metrics(&self) -> String {
-        let needs = [Fetch::Keyspace, Fetch::Files, Fetch::Stages];
-        let fetched = Fetched::new(&needs, &*self.backend, &self.server, None).await;
-        let (seen, certificate_ends) = (self.leaders_seen.get(), self.backend.certificate_ends());
-        metrics::page(&self.server, self.backend.status(), &fetched, seen, certificate_ends)
-            + &admin::protocol::disk::metrics(self.backend.disk_usage())
-            + &self.backend.cluster_metrics()
+        let (server, admin, files) = (&self.server, &self.admin, self.admin.files().await);
+        let fetched = Fetched::new(&[Fetch::Keyspace, Fetch::Stages], &*self.backend, server).await;
+        let (seen, ends) = (self.leaders_seen.get(), (admin.settings.certificates)().ends);
+        metrics::page(server, self.backend.status(), &fetched, files, seen, ends)
+            + &admin::protocol::disk::metrics(admin.mailbox.published().disk_usage())
+            + &admin.health_metrics(server.obstacle())
+            + &admin.archive_metrics()
+            + &admin.witness_metrics()
+            + &admin.standby_metrics()
     }
 
     /// Performs a linearizable read. Fetching the users is the only one that needs no permissions.
@@ -63,6 +69,10 @@ impl<B: Backend> Monitored for Http<B> {
     }
 
     fn why_not_ready(&self) -> Option<String> {
-        self.backend.why_not_ready()
+        // Settings that merely differ from those of other nodes leave a node ready, because a
+        // rolling restart that changes them would wait for it forever.
+        let is_missing = self.admin.settings.kind.holds_data() && self.server.is_password_missing();
+        let missing = || is_missing.then(|| "the cluster requires client.password".to_owned());
+        self.admin.why_not_ready().or_else(missing)
     }
 }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use servers::group::status::Leadership;
 use servers::net::listen::Listeners;
 use servers::net::socket::Socket;
+use servers::node::mailbox::Mailbox;
 use servers::os::lazy_timer;
 use store::arguments::Arguments;
 use store::reply;
@@ -82,6 +83,7 @@ pub struct Sentinel<B> {
     name: String,
     server: Rc<RedisServer>,
     backend: Rc<B>,
+    mailbox: Mailbox,
     started_at: Instant,
     addresses: AddressCache,
 }
@@ -104,11 +106,17 @@ struct SentinelConnection<B> {
 
 impl<B: Backend> Sentinel<B> {
     /// Creates the sentinel of a node, for the cluster that clients call `name`.
-    pub fn new(name: String, server: Rc<RedisServer>, backend: Rc<B>) -> Sentinel<B> {
+    pub fn new(
+        name: String,
+        server: Rc<RedisServer>,
+        backend: Rc<B>,
+        mailbox: Mailbox,
+    ) -> Sentinel<B> {
         Sentinel {
             name,
             server,
             backend,
+            mailbox,
             started_at: Instant::now(),
             addresses: AddressCache::default(),
         }
@@ -377,8 +385,7 @@ impl<B: Backend> SentinelConnection<B> {
                 let (client, credentials) = (self.client, self.credentials.as_ref());
                 match failover::check_permissions(server, backend, client, credentials).await {
                     Ok(()) => {
-                        failover::transfer_leadership(server, backend, self.leadership.clone(), out)
-                            .await
+                        failover::transfer_leadership(server, backend, &sentinel.mailbox, out).await
                     }
                     Err(error) => out.extend_from_slice(&error),
                 }

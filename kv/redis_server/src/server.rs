@@ -30,14 +30,16 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use admin::Present;
 use admin::protocol::status::Name;
 use admin::server::commands::{self, View};
 use admin::server::record::ClientLatency;
 use config::ClientMode;
+use config::limits::{self, Files};
 use hub::Hub;
 use messages::health::ClientAccess;
 use messages::{ClusterId, Contact, Level, NodeId};
-use servers::group::api::{Batch, Outcome, PeerStatus, Status, Trouble};
+use servers::group::api::{Batch, Filled, Outcome, PeerStatus, Status, Trouble};
 use servers::group::health::client_access::DefaultUser;
 use servers::monitoring::failure_detector::Presence;
 use states::{Micros, Time, WallTime};
@@ -305,18 +307,8 @@ impl RedisServer {
             .for_each(|shared_hub| shared_hub.with_hub(|hub| hub.remove_client(client)));
     }
 
-    /// Encodes the users as this node knows them, unless they were never changed or are unknown.
-    pub fn export_users(&self) -> Option<Vec<u8>> {
-        self.access_control.mirror.export()
-    }
-
-    /// Returns whether the user `default` has a password, or is off.
-    pub fn is_locked_by_users(&self) -> bool {
-        self.access_control.is_locked_by_users()
-    }
-
     /// Returns whether the node refuses clients because it lacks the password of its cluster.
-    pub fn is_password_missing(&self) -> bool {
+    pub(crate) fn is_password_missing(&self) -> bool {
         self.access_control.is_password_missing()
     }
 
@@ -381,13 +373,8 @@ impl RedisServer {
     }
 
     /// Returns the size of all replies that are being sent, in bytes.
-    pub fn unsent_bytes(&self) -> usize {
+    pub(crate) fn unsent_bytes(&self) -> usize {
         self.unsent_reply_bytes.get()
-    }
-
-    /// Returns the settings.
-    pub fn settings(&self) -> &Settings {
-        &self.settings
     }
 
     /// Returns the number of connections that were closed because they violated the protocol or a
@@ -424,6 +411,27 @@ impl RedisServer {
         let configured = self.settings.members.clone().into_iter().map(name).collect();
         let has_data = self.has_data(|| status.clone());
         View { status, configured, unavailable: self.settings.unavailable, has_data }
+    }
+
+    /// Adds what only this server knows to the node's status. `segment` is the maximum size of a
+    /// file of the log.
+    pub fn present(&self, status: Status, files: Option<Files>, segment: u64) -> Present {
+        let (used, limit) = (self.connected_clients() as u64, self.max_clients() as u64);
+        let clients = limits::Clients {
+            connected: Filled { used, limit },
+            unsent: self.unsent_bytes() as u64,
+            stall: self.settings.write_stall_timeout,
+        };
+        let mut limits = limits::limits(&status, files, segment, clients);
+        limits.extend(self.memory_limits());
+        Present {
+            status,
+            limits,
+            obstacle: self.obstacle(),
+            needed_capacity: self.memory.needed_capacity(),
+            is_locked_by_log: self.access_control.is_locked_by_users()
+                || self.is_password_missing(),
+        }
     }
 
     /// Accepts no more connections, and closes each one as soon as its batch in flight is answered.

@@ -497,6 +497,44 @@ fn a_backup_is_read_part_by_part() {
     assert_eq!(client.text("raft.backup begin"), error);
 }
 
+#[test]
+fn a_pipeline_of_equal_admin_commands_does_the_work_once() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    let results = [Err(SnapshotError::NothingApplied), Err(SnapshotError::NoSpace)];
+    server.script.snapshots.lock().unwrap().extend(results);
+    let got = replies(&mut client, "multi\nraft.snapshot\nRAFT.SNAPSHOT\nexec");
+    assert_eq!(got[3].matches("-TRYAGAIN no snapshot").count(), 2, "{got:?}");
+    assert!(client.text("raft.snapshot").starts_with("-OOM no snapshot"));
+}
+
+#[test]
+fn some_admin_commands_are_refused_inside_a_transaction() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    for line in [
+        "raft.status LEADER",
+        "raft.transfer",
+        "raft.set lease 0",
+        "raft.member swap 0",
+        "raft.takeover",
+        "raft.backup begin",
+        "raft.backup forget",
+    ] {
+        let got = replies(&mut client, &format!("multi\n{line}\nexec"));
+        assert_eq!(got[2], "*1|-ERR not allowed inside MULTI|", "{line}");
+    }
+}
+
+#[test]
+fn a_transaction_that_fails_does_not_advance_a_backup() {
+    let server = open(|_| {});
+    let mut client = server.connect();
+    let lines = "raft.backup begin\nwatch a\nset a 1\nmulti\nraft.backup read\nexec";
+    assert_eq!(replies(&mut client, lines)[5], "*-1|");
+    assert!(client.text("raft.backup read").starts_with("*2\r\n:0\r\n"));
+}
+
 /// What the leader has applied may not be here yet. A snapshot of this node would then lack writes
 /// that were answered.
 #[test]

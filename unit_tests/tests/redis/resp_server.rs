@@ -10,6 +10,9 @@ use std::sync::{Arc, Mutex, Once, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
+use admin::server::backup::{self, Backup};
+use admin::server::commands;
+use admin::{Frontend, Reply};
 use config::Unavailable;
 use messages::{
     Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Operation, SessionId, Term,
@@ -165,20 +168,43 @@ impl Backend for Fake {
         }
     }
 
-    async fn log_tail(&self, count: usize) -> Vec<LogPosition> {
-        let all = [4, 5, 6].map(|index| LogPosition::new(index, 3));
-        all[all.len().saturating_sub(count)..].to_vec()
-    }
-
     async fn snapshot(&self) -> Result<Snapshot, SnapshotError> {
         self.script.snapshots.lock().unwrap().pop_front().unwrap_or(Ok(SNAPSHOT))
     }
 
-    /// Reads a file of equal bytes in parts of 3000.
-    async fn read_snapshot(&self, held: &PinnedSnapshot, offset: u64) -> Option<Vec<u8>> {
-        let left = held.snapshot.bytes - offset;
-        (held.snapshot.position == SNAPSHOT.position).then(|| vec![b's'; left.min(3_000) as usize])
+    /// Makes up what a node would supply, and leaves the replies to `admin`.
+    async fn administer(
+        &self,
+        frontend: &impl Frontend,
+        words: &[&[u8]],
+        backup: &mut Option<Backup>,
+    ) -> Reply {
+        let words = Vec::from_iter(words.iter().map(|it| it.to_ascii_lowercase()));
+        match Vec::from_iter(words.iter().map(Vec::as_slice))[..] {
+            [b"raft.log", count] => {
+                commands::log(count, &[4, 5, 6].map(|index| LogPosition::new(index, 3)))
+            }
+            [b"raft.snapshot"] => frontend.view().snapshot(self.snapshot().await),
+            [b"raft.backup", b"begin"] => {
+                let take = async { self.snapshot().await.map(PinnedSnapshot::new) };
+                backup::begin(frontend, take, 0, backup).await
+            }
+            [b"raft.backup", b"read"] => {
+                let part = backup.as_ref().and_then(read_part);
+                backup::advance(backup, part)
+            }
+            [b"raft.takeover", ..] => {
+                Reply::Error("ERR this server takes part in no takeover".into())
+            }
+            _ => Reply::Nil,
+        }
     }
+}
+
+/// Reads a file of equal bytes in parts of 3000.
+fn read_part(Backup { held, next }: &Backup) -> Option<Vec<u8>> {
+    let left = held.snapshot.bytes - next;
+    (held.snapshot.position == SNAPSHOT.position).then(|| vec![b's'; left.min(3_000) as usize])
 }
 
 /// Limits and amounts, each with a different number.

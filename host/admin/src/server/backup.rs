@@ -10,16 +10,17 @@ use std::path::Path;
 use console::exit::{self, Failure};
 use messages::{Operation, SessionId};
 use servers::background::pinned_snapshots::PinnedSnapshot;
-use servers::group::api::{Batch, Outcome, Snapshot};
+use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError};
 use servers::group::health::member_health::Integrity;
 use servers::group::requests::pending::Placement;
 use servers::os::clock;
 use servers::storage::backup::{self, StandaloneFile};
 use tokio::runtime;
 
-use super::commands::AdministeredNode;
 use crate::backup_file::Target;
 use crate::protocol::resp::Reply;
+use crate::server::embedded::EmbeddedFrontend;
+use crate::server::frontend::Frontend;
 use crate::server::node::Admin;
 
 /// The error of a node that may have wrong data, and is asked for a backup without a leader.
@@ -28,7 +29,7 @@ const WRONG_DATA: &str = "ERR no backup: this node's data differs from that of a
 const GONE: &str = "the snapshot is gone; restart the backup";
 
 /// A backup that a client reads.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Backup {
     /// Its snapshot.
     pub held: PinnedSnapshot,
@@ -36,22 +37,44 @@ pub struct Backup {
     pub next: u64,
 }
 
-/// The next part of a backup with its offset; no bytes if the snapshot no longer exists.
-pub type Part = (u64, Option<Vec<u8>>);
+/// Replies to `RAFT.BACKUP BEGIN`. Runs `take` once the node has all acknowledged writes. `label` is
+/// the number of bytes before the snapshot.
+pub async fn begin(
+    frontend: &impl Frontend,
+    take: impl Future<Output = Result<PinnedSnapshot, SnapshotError>>,
+    label: usize,
+    backup: &mut Option<Backup>,
+) -> Reply {
+    match frontend.catch_up().await {
+        Ok(()) => hold(frontend, take.await, label, backup),
+        Err(why) => why.error,
+    }
+}
+
+/// Makes a snapshot the connection's backup, and replies as `RAFT.SNAPSHOT` does.
+fn hold(
+    frontend: &impl Frontend,
+    taken: Result<PinnedSnapshot, SnapshotError>,
+    label: usize,
+    backup: &mut Option<Backup>,
+) -> Reply {
+    let snapshot = taken.map(|held| backup.insert(Backup { held, next: 0 }).held.snapshot);
+    frontend.view().snapshot(snapshot.map(|it| Snapshot { bytes: it.bytes + label as u64, ..it }))
+}
 
 /// Replies to `RAFT.BACKUP READ` with the offset of the next part and its bytes. After the last
-/// part there are none.
-pub fn advance(backup: &mut Option<Backup>, part: Option<Part>) -> Reply {
+/// part there are none. `part` is `None` if the snapshot no longer exists.
+pub fn advance(backup: &mut Option<Backup>, part: Option<Vec<u8>>) -> Reply {
     match (backup.as_mut(), part) {
-        (Some(backup), Some((offset, Some(bytes)))) => {
-            backup.next = offset + bytes.len() as u64;
+        (Some(Backup { next, .. }), Some(bytes)) => {
+            let offset = std::mem::replace(next, *next + bytes.len() as u64);
             Reply::Array(vec![Reply::unsigned(offset), Reply::Bulk(bytes)])
         }
-        (Some(_), Some((_, None))) => {
+        (Some(_), None) => {
             *backup = None;
             Reply::Error(format!("TRYAGAIN {GONE}"))
         }
-        _ => Reply::Error("ERR this connection has begun no backup".into()),
+        (None, _) => Reply::Error("ERR this connection has begun no backup".into()),
     }
 }
 
@@ -60,35 +83,28 @@ impl Admin {
         self.settings.application.as_deref().map(backup::label).unwrap_or_default()
     }
 
-    /// Returns why this node gives no backup of what it has applied, even without asking a leader.
-    pub fn refusal_of_stale_backup(&self) -> Option<String> {
+    /// Executes `RAFT.BACKUP STALE`, which asks no leader, and so may lack acknowledged writes.
+    pub(crate) async fn begin_stale_backup(
+        &self,
+        frontend: &impl Frontend,
+        backup: &mut Option<Backup>,
+    ) -> Reply {
         let integrity = self.mailbox.published().checked_status().1.integrity;
         let is_wrong = matches!(integrity, Integrity::Suspect | Integrity::WrongData);
-        self.refusal_of_witness().or(is_wrong.then(|| WRONG_DATA.to_owned()))
-    }
-
-    /// Executes `RAFT.BACKUP STALE` at an embedded node.
-    pub(crate) async fn begin_stale_backup(&self) -> (Option<Backup>, Reply) {
-        match self.refusal_of_stale_backup() {
-            Some(refusal) => (None, Reply::Error(refusal)),
-            None => self.take_backup(false).await,
+        match self.refusal_of_witness().or(is_wrong.then(|| WRONG_DATA.to_owned())) {
+            Some(refusal) => Reply::Error(refusal),
+            None => hold(frontend, self.take_backup(false).await, self.label().len(), backup),
         }
     }
 
-    /// Executes `RAFT.BACKUP BEGIN` at an embedded node. With `COMPARE`, the snapshot is taken at a
-    /// deep check.
-    pub(crate) async fn begin_backup(&self, compares: bool) -> (Option<Backup>, Reply) {
-        if let Some(refusal) = self.refusal_of_witness() {
-            return (None, Reply::Error(refusal));
-        }
-        if !self.catch_up().await {
-            let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
-            return (None, Reply::Error(text.into()));
-        }
-        if compares {
-            self.append_entry_without_effect().await;
-        }
-        self.take_backup(compares).await
+    /// Executes `RAFT.BACKUP BEGIN`. With `COMPARE`, the snapshot is taken at a deep check.
+    pub(crate) async fn begin_backup(
+        &self,
+        frontend: &impl Frontend,
+        compares: bool,
+        backup: &mut Option<Backup>,
+    ) -> Reply {
+        begin(frontend, self.take_backup(compares), self.label().len(), backup).await
     }
 
     /// Keeps an idle cluster from reusing its last deep check. The client cannot compute the digest
@@ -104,19 +120,17 @@ impl Admin {
         }
     }
 
-    async fn take_backup(&self, compares: bool) -> (Option<Backup>, Reply) {
-        let taken = match compares {
-            true => self.mailbox.checked_backup(self.settings.names.cluster).await,
-            false => self.mailbox.backup(self.settings.names.cluster).await,
-        };
-        let backup = taken.as_ref().ok().map(|it| Backup { held: it.clone(), next: 0 });
-        let labelled = taken
-            .map(|held| held.snapshot)
-            .map(|it| Snapshot { bytes: it.bytes + self.label().len() as u64, ..it });
-        (backup, self.view().snapshot(labelled))
+    async fn take_backup(&self, compares: bool) -> Result<PinnedSnapshot, SnapshotError> {
+        if !compares {
+            return self.mailbox.backup(self.settings.names.cluster).await;
+        }
+        if self.is_embedded() {
+            self.append_entry_without_effect().await;
+        }
+        self.mailbox.checked_backup(self.settings.names.cluster).await
     }
 
-    /// Reads the next part of an embedded node's backup.
+    /// Reads the next part of a backup.
     pub(crate) async fn read_backup(&self, Backup { held, next }: &Backup) -> Option<Vec<u8>> {
         let label = self.label();
         let bytes = self.read_snapshot(held, next.saturating_sub(label.len() as u64)).await?;
@@ -128,9 +142,10 @@ impl Admin {
         let target = Target::create(path)?;
         let runtime = runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.map_err(|error| target.failed(&error))?;
-        let mut backup = match runtime.block_on(self.begin_backup(false)) {
-            (_, Reply::Error(why)) => return Err(Failure::new(exit::UNAVAILABLE, why)),
-            (backup, _) => backup.expect("there is no error"),
+        let (frontend, mut backup) = (EmbeddedFrontend::of_application(self), None);
+        let mut backup = match runtime.block_on(self.begin_backup(&frontend, false, &mut backup)) {
+            Reply::Error(why) => return Err(Failure::new(exit::UNAVAILABLE, why)),
+            _ => backup.expect("there is no error"),
         };
         loop {
             let part = runtime.block_on(self.read_backup(&backup));

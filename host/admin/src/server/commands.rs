@@ -1,6 +1,4 @@
-//! The arguments and replies of the administrative commands. Those that act on the node or its
-//! cluster go through [`dispatch()`]. For those that only read, the server that has received the
-//! command fetches the data.
+//! The administrative commands: their dispatcher, their arguments and their replies.
 
 mod admin_requests;
 mod dispatch;
@@ -12,13 +10,12 @@ use messages::{Level, LogPosition, NodeId};
 use servers::group::admin::levels::RaiseLevelError;
 use servers::group::api::{Snapshot, SnapshotError, Status};
 
-pub use self::dispatch::{AdministeredNode, MembershipRestrictions, dispatch, dispatch_or_forward};
 pub use self::verify::ALL_WELL;
 use crate::protocol::resp::Reply;
 use crate::protocol::status::{self, Name};
 
 /// Maximum number of entries of the log that `RAFT.LOG` shows.
-pub const MOST_ENTRIES: usize = 1000;
+const MOST_ENTRIES: usize = 1000;
 
 /// A node's view of its cluster at one moment.
 pub struct View {
@@ -45,9 +42,9 @@ pub fn not_caught_up(unavailable: Unavailable) -> String {
 }
 
 /// Replies to `RAFT.RECORD from`.
-pub fn record(from: &[u8], read: impl FnOnce(u64) -> Option<String>) -> Reply {
+fn record(from: &[u8], read: impl FnOnce(u64) -> String) -> Reply {
     match number(from) {
-        Some(from) => read(from).map_or(Reply::Nil, Reply::text),
+        Some(from) => Reply::text(read(from)),
         None => Reply::Error("ERR value is not an integer or out of range".into()),
     }
 }

@@ -4,19 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use messages::LogIndex;
+use config::limits::Files;
 use servers::net::listen::Listeners;
 use servers::net::socket::Encryption;
 
-use crate::client::dialer::Dialer;
 use crate::protocol::protection;
 use crate::protocol::resp::Reply;
-use crate::server::audit::{self, Actor, User};
-use crate::server::backup::{self, Backup};
-use crate::server::commands::{self, MOST_ENTRIES, dispatch, dispatch_or_forward};
+use crate::server::audit::{Actor, User};
+use crate::server::commands::View;
 use crate::server::forwarding::Caller;
+use crate::server::frontend::{Forwarding, Frontend, NotCaughtUp};
 use crate::server::metrics;
-use crate::server::node::Admin;
+use crate::server::node::{Admin, Present};
 use crate::server::resp_server::{self, Connection};
 
 /// Maximum size of a request, in bytes. The longest has the names and addresses of two sites.
@@ -48,11 +47,10 @@ impl Admin {
 
     /// Sets the cluster's lease, as `RAFT.SET` does. Returns whether that was done.
     pub async fn set_lease(&self, lease: Duration) -> bool {
-        let millis = lease.as_millis().to_string();
-        !matches!(
-            dispatch(self, "raft.set", ["lease", &millis].map(str::as_bytes)).await,
-            Reply::Error(_)
-        )
+        let (frontend, millis) =
+            (EmbeddedFrontend::of_application(self), lease.as_millis().to_string());
+        let reply = self.order(&frontend, "raft.set", &[b"lease", millis.as_bytes()]).await;
+        !matches!(reply, Reply::Error(_))
     }
 
     async fn answer(self: Arc<Self>, mut connection: Connection) -> Option<()> {
@@ -63,108 +61,68 @@ impl Admin {
             if self.settings.locks[protection::SECRET] && !connection.knows_secret() {
                 return connection.reply(&Reply::Error(DENIED.into())).await;
             }
-            let Some((name, arguments)) = words.split_first() else {
-                return connection.reply(&self.refusal()).await;
-            };
+            let words = Vec::from_iter(words.iter().map(Vec::as_slice));
+            let frontend = EmbeddedFrontend { admin: &self, actor: connection.actor() };
+            if words.is_empty() {
+                return connection.reply(&self.refuse_invalid()).await;
+            }
             connection.admit(MAX_REQUEST);
-            let actor = connection.actor();
-            let reply = self.execute(&lower_case(name), arguments, actor, &mut backup).await;
+            let reply = match words[..] {
+                [name] if name.eq_ignore_ascii_case(b"ping") => Reply::Status("PONG".into()),
+                _ => self.dispatch(&frontend, &words, &mut backup).await,
+            };
             connection.reply(&reply).await?;
         }
     }
+}
 
-    async fn execute(
-        &self,
-        name: &str,
-        arguments: &[Vec<u8>],
-        actor: Actor,
-        backup: &mut Option<Backup>,
-    ) -> Reply {
-        match (name, arguments) {
-            ("ping", []) => Reply::Status("PONG".into()),
-            ("raft.status" | "raft.offer", []) => {
-                Reply::text(self.describe(self.present(self.files().await), 0, false))
-            }
-            ("raft.status", [whose]) if whose.eq_ignore_ascii_case(b"leader") => {
-                self.leader_status(caller(&actor)).await
-            }
-            ("raft.takeover", _) => {
-                let arguments = Vec::from_iter(arguments.iter().map(Vec::as_slice));
-                audit::admin_request(actor, name, &arguments, self.take_over(&arguments)).await
-            }
-            ("raft.history", []) => Reply::text(self.history()),
-            ("raft.record", [from]) => {
-                commands::record(from, |from| Some(self.record(self.present(None), from)))
-            }
-            ("raft.log", [count]) => {
-                commands::log(count, &self.mailbox.log_tail(MOST_ENTRIES).await)
-            }
-            ("raft.backup", [step] | [step, _]) if step.eq_ignore_ascii_case(b"begin") => {
-                let (begun, reply) = self.begin_backup(arguments.len() > 1).await;
-                *backup = begun;
-                reply
-            }
-            ("raft.backup", [step]) if step.eq_ignore_ascii_case(b"stale") => {
-                let (begun, reply) = self.begin_stale_backup().await;
-                *backup = begun;
-                reply
-            }
-            ("raft.backup", [step, index]) if step.eq_ignore_ascii_case(b"digests") => {
-                match str::from_utf8(index).ok().and_then(|digits| digits.parse().ok()) {
-                    Some(index) => self.read_digests(Some(LogIndex(index))).await,
-                    None => self.refusal(),
-                }
-            }
-            ("raft.backup", [step]) if step.eq_ignore_ascii_case(b"read") => {
-                let part = match backup {
-                    Some(backup) => Some((backup.next, self.read_backup(backup).await)),
-                    None => None,
-                };
-                backup::advance(backup, part)
-            }
-            ("raft.snapshot", []) => dispatch(self, name, []).await,
-            ("raft.verify" | "raft.upgrade", []) | ("raft.transfer" | "raft.set", _) => {
-                self.execute_at_leader(name, arguments, actor).await
-            }
-            ("raft.member", [subcommand, arguments @ ..]) => {
-                let name = format!("{name}|{}", lower_case(subcommand));
-                if let ("raft.member|add", [_version, _id, _name, _peer, address, ..]) =
-                    (&*name, arguments)
-                {
-                    let (address, cluster) =
-                        (String::from_utf8_lossy(address).into_owned(), self.cluster());
-                    let check = move |dialer: &Dialer| dialer.check_program(&address, &cluster);
-                    if let Ok(Err(refusal)) = self.dial(check).await {
-                        return Reply::Error(format!("ERR {refusal}"));
-                    }
-                }
-                self.execute_at_leader(&name, arguments, actor).await
-            }
-            _ => self.refusal(),
+/// An embedded node and one of its clients. It has no users, so whoever gets in may do everything.
+pub(crate) struct EmbeddedFrontend<'a> {
+    admin: &'a Admin,
+    actor: Actor,
+}
+
+impl EmbeddedFrontend<'_> {
+    /// Returns the frontend for requests of the node's own application.
+    pub fn of_application(admin: &Admin) -> EmbeddedFrontend<'_> {
+        EmbeddedFrontend { admin, actor: Actor { user: User::Local, address: None } }
+    }
+}
+
+impl Frontend for EmbeddedFrontend<'_> {
+    fn view(&self) -> View {
+        self.admin.view()
+    }
+
+    fn present(&self, files: Option<Files>, _: u64) -> Present {
+        self.admin.present(files)
+    }
+
+    async fn catch_up(&self) -> Result<(), NotCaughtUp> {
+        if let Some(refusal) = self.admin.refusal_of_witness() {
+            return Err(NotCaughtUp { error: Reply::Error(refusal), is_witness: true });
+        }
+        let text = "TRYAGAIN no backup: no leader for this node to catch up with; ask another";
+        let failed = || NotCaughtUp { error: Reply::Error(text.into()), is_witness: false };
+        self.admin.catch_up().await.ok_or_else(failed)
+    }
+
+    fn export_users(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn actor(&self) -> Actor {
+        self.actor.clone()
+    }
+
+    fn caller(&self) -> Caller {
+        match self.actor.user {
+            User::Secret => Caller::KnowsSecret,
+            _ => Caller::DefaultUser,
         }
     }
 
-    async fn execute_at_leader(&self, name: &str, arguments: &[Vec<u8>], actor: Actor) -> Reply {
-        let arguments = Vec::from_iter(arguments.iter().map(Vec::as_slice));
-        let caller = caller(&actor);
-        let forward = |words| self.forward(words, caller);
-        let execute = dispatch_or_forward(self, name, arguments.clone(), forward);
-        audit::admin_request(actor, name, &arguments, execute).await
+    async fn check_forwarding(&self, _: &[Vec<u8>]) -> Forwarding {
+        Forwarding::Allowed
     }
-
-    fn refusal(&self) -> Reply {
-        Reply::Error(format!(
-            "ERR this node runs the application \"{}\", not the key-value store, and answers only \
-             valid administrative commands, such as RAFT.STATUS",
-            self.settings.application.as_deref().unwrap_or_default()
-        ))
-    }
-}
-
-fn caller(actor: &Actor) -> Caller {
-    if matches!(actor.user, User::Secret) { Caller::KnowsSecret } else { Caller::DefaultUser }
-}
-
-fn lower_case(word: &[u8]) -> String {
-    String::from_utf8_lossy(word).to_ascii_lowercase()
 }

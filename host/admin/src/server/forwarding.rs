@@ -64,7 +64,7 @@ impl Admin {
     }
 
     /// Returns the reply to `RAFT.STATUS LEADER`.
-    pub async fn leader_status(&self, caller: Caller) -> Reply {
+    pub(crate) async fn leader_status(&self, caller: Caller) -> Reply {
         match self.leader_for(caller).await {
             Ok(leader) => Reply::Bulk(serde_json::to_vec(&leader).expect("texts and numbers")),
             Err(refusal) => refusal,
@@ -73,7 +73,7 @@ impl Admin {
 
     /// Sends a request to the leader, and returns its reply. Returns `None` if this node knows of no
     /// leader, and finds none.
-    pub async fn forward(&self, words: Vec<Vec<u8>>, caller: Caller) -> Option<Reply> {
+    pub(crate) async fn forward(&self, words: Vec<Vec<u8>>, caller: Caller) -> Option<Reply> {
         let address = match self.leader_for(caller).await {
             Ok(leader) => leader.leader_address?,
             Err(refusal) => return self.mailbox.published().status().leader.map(|_| refusal),

@@ -9,12 +9,9 @@ use std::time::Duration;
 
 use config::Unavailable;
 use config::limits::{self, Files, Limit};
-use messages::{Level, NodeKind};
+use messages::NodeKind;
 use servers::background::pinned_snapshots::PinnedSnapshot;
-use servers::group::admin::levels::RaiseLevelError;
-use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
-use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status, Trouble};
-use servers::group::health::digests::{VerifyError, VerifyOutcome};
+use servers::group::api::{Batch, Outcome, Status, Trouble};
 use servers::group::requests::pending::Placement;
 use servers::lifecycle::{LifecycleStatus, ServiceState, Warning};
 use servers::monitoring::observer::StageDurations;
@@ -32,7 +29,7 @@ use crate::protocol::protection::{self, Locks};
 use crate::protocol::report;
 use crate::protocol::status::{self, ClusterStatus, Embedded, Names};
 use crate::server::archives::Archives;
-use crate::server::commands::{self, AdministeredNode, MembershipRestrictions, View};
+use crate::server::commands::{self, View};
 use crate::server::metrics;
 use crate::server::record::{self, ClientLatency, Recorder, Sight};
 
@@ -92,6 +89,10 @@ pub struct Present {
     pub limits: Vec<Limit>,
     /// The state machine's own reason to refuse writes.
     pub obstacle: Option<Obstacle>,
+    /// Number of bytes of data that a new member must be able to hold.
+    pub needed_capacity: u64,
+    /// The users in the log require a password.
+    pub is_locked_by_log: bool,
 }
 
 /// The administration of one incarnation of a node.
@@ -179,12 +180,8 @@ impl Admin {
     }
 
     /// Returns the reply to `RAFT.STATUS`.
-    pub fn describe(
-        &self,
-        Present { status, limits, obstacle }: Present,
-        needed_capacity: u64,
-        is_locked_by_log: bool,
-    ) -> String {
+    pub(crate) fn describe(&self, now: Present) -> String {
+        let Present { status, limits, obstacle, needed_capacity, is_locked_by_log } = now;
         let (_, check) = self.mailbox.published().checked_status();
         let mut locks = self.settings.locks.clone();
         locks.insert(protection::USERS.to_owned(), is_locked_by_log);
@@ -206,7 +203,7 @@ impl Admin {
     }
 
     /// Returns the reply to `RAFT.HISTORY`.
-    pub fn history(&self) -> String {
+    pub(crate) fn history(&self) -> String {
         history_json(
             &self.mailbox.published().history(),
             &self.mailbox.published().status(),
@@ -215,7 +212,7 @@ impl Admin {
     }
 
     /// Returns the reply to `RAFT.RECORD`.
-    pub fn record(&self, now: Present, from: u64) -> String {
+    pub(crate) fn record(&self, now: Present, from: u64) -> String {
         self.recording(now, |recorder, sight| recorder.read(sight, from))
     }
 
@@ -248,7 +245,7 @@ impl Admin {
 
     fn recording<T>(
         &self,
-        Present { status, limits, obstacle }: Present,
+        Present { status, limits, obstacle, .. }: Present,
         act: impl FnOnce(&mut Recorder, &mut Sight) -> T,
     ) -> T {
         let (named, embedded) = (&self.named(&status, limits), self.embedded());
@@ -299,7 +296,11 @@ impl Admin {
     }
 
     /// Reads a part of a snapshot's file, at the configured rate.
-    pub async fn read_snapshot(&self, held: &PinnedSnapshot, offset: u64) -> Option<Vec<u8>> {
+    pub(crate) async fn read_snapshot(
+        &self,
+        held: &PinnedSnapshot,
+        offset: u64,
+    ) -> Option<Vec<u8>> {
         let bytes = self.mailbox.read_snapshot(held, offset, PART).await?;
         if let Some(micros) =
             (bytes.len() as u64 * 1_000_000).checked_div(self.settings.snapshot_rate)
@@ -365,7 +366,7 @@ impl Admin {
     pub(crate) fn present(&self, files: Option<Files>) -> Present {
         let status = self.status([]);
         let limits = limits::of_node(&status, files, self.settings.segment);
-        Present { status, limits, obstacle: None }
+        Present { status, limits, obstacle: None, needed_capacity: 0, is_locked_by_log: false }
     }
 
     /// Waits until this node has applied all that was acknowledged before the call. Returns false if
@@ -376,44 +377,15 @@ impl Admin {
             self.mailbox.submit_if_serving(&self.lifecycle_status, barrier, Placement::Here).await;
         matches!(outcome, Outcome::Done { .. })
     }
-}
 
-impl AdministeredNode for Admin {
-    fn view(&self) -> View {
+    /// Returns whether the node runs an application's machine, not the store.
+    pub(crate) fn is_embedded(&self) -> bool {
+        self.settings.application.is_some()
+    }
+
+    pub(crate) fn view(&self) -> View {
         let (status, configured) = (self.status([]), self.settings.names.members.clone());
         let has_data = commands::has_data(&status);
         View { status, configured, unavailable: Unavailable::default(), has_data }
-    }
-
-    fn membership_restrictions(&self) -> MembershipRestrictions {
-        let (how, frozen) = match self.settings.application {
-            Some(_) => {
-                ("with Builder::members", self.lifecycle_status.borrow().why_members_are_fixed())
-            }
-            // Only applications migrate from `Node::start`.
-            None => ("with cluster.members instead of --standalone", None),
-        };
-        let roles = self.mailbox.published().checked_status().1.roles;
-        MembershipRestrictions {
-            standalone: self.settings.is_standalone.then_some(how),
-            frozen,
-            roles,
-        }
-    }
-
-    async fn snapshot(&self) -> Result<Snapshot, SnapshotError> {
-        self.mailbox.checkpoint().await
-    }
-
-    async fn verify(&self) -> Result<VerifyOutcome, VerifyError> {
-        self.mailbox.verify().await
-    }
-
-    async fn raise_level(&self) -> Result<Level, RaiseLevelError> {
-        self.mailbox.raise_level().await
-    }
-
-    async fn administer(&self, order: Order) -> Result<AdminSuccess, AdminError> {
-        self.mailbox.administer(order).await
     }
 }

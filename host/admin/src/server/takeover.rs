@@ -81,7 +81,7 @@ pub async fn call_driver(
 
 impl Admin {
     /// Executes `RAFT.TAKEOVER`.
-    pub async fn take_over(&self, arguments: &[&[u8]]) -> Reply {
+    pub(crate) async fn take_over(&self, arguments: &[&[u8]]) -> Reply {
         let Some(requests) = &self.settings.takeover else {
             return Reply::Error("ERR this kind of node takes part in no takeover".into());
         };

@@ -13,8 +13,7 @@ use super::acl_rules::{self, RewrittenRequest};
 use super::size_limit::SizeLimit;
 use super::transactions::{TRANSACTION_TOO_LONG, Transactions};
 use super::{audit, routing};
-use crate::commands::{Command, Kind};
-use crate::fetch::Fetch;
+use crate::commands::{Command, Kind, Power};
 use crate::route_target::{RouteTarget, classify};
 use crate::server::access::FetchPolicy;
 use crate::server::login::Login;
@@ -177,25 +176,25 @@ impl Admission {
             {
                 Kind::Login => has_password(command, request).then_some(FetchPolicy::IfLeaderKnown),
                 Kind::Users => Some(FetchPolicy::Always),
-                Kind::Fetch(Fetch::Backup | Fetch::Archive) => {
+                Kind::Admin(Power::Export, _) => {
                     access_control.is_mirrored.then_some(FetchPolicy::Always)
                 }
-                Kind::Fetch(Fetch::AdminRequest | Fetch::Upgrade) if login.is_unconfirmed() => {
+                Kind::Admin(Power::Change, _) if login.is_unconfirmed() => {
                     Some(FetchPolicy::Always)
                 }
-                Kind::Fetch(Fetch::AdminRequest | Fetch::Upgrade) => {
+                Kind::Admin(Power::Change, _) => {
                     access_control.is_mirrored.then_some(FetchPolicy::BeforeAdminRequest)
                 }
                 // These commands are for disaster recovery, when no leader can be asked.
-                Kind::Fetch(Fetch::Takeover | Fetch::StaleBackup | Fetch::Digests)
+                Kind::Admin(Power::Takeover | Power::StaleExport | Power::Digests, _)
                     if login.is_operator() =>
                 {
                     None
                 }
-                Kind::Fetch(Fetch::Takeover | Fetch::StaleBackup) => {
+                Kind::Admin(Power::Takeover | Power::StaleExport, _) => {
                     may_be_stale.then_some(FetchPolicy::ForRecovery)
                 }
-                Kind::Fetch(Fetch::Snapshot | Fetch::Verification | Fetch::Digests)
+                Kind::Admin(Power::Maintain | Power::Digests, _)
                 | Kind::Clients
                 | Kind::MessageStream
                 | Kind::Subscription(..) => may_be_stale.then_some(FetchPolicy::UnlessLeaderless),

@@ -2,7 +2,6 @@
 
 use std::io;
 
-use admin::server::audit::admin_request;
 use messages::Operation;
 use servers::group::api::{Batch, NodeRefusal, Outcome};
 use store::arguments::Arguments;
@@ -12,10 +11,8 @@ use super::audit::Audit;
 use crate::backend::Backend;
 use crate::background::{memory_limit, user_sync};
 use crate::commands::Kind;
-use crate::fetch::admin_adapter::AdminAdapter;
-use crate::fetch::{Fetch, Fetched, LocalOnlyReason, backup};
+use crate::fetch::{Fetch, Fetched, LocalOnlyReason};
 use crate::handlers::parameters::ClusterChanges;
-use crate::handlers::raft_commands;
 
 impl<B: Backend> Connection<B> {
     /// Composes the replies to a batch that has more than requests for the store.
@@ -43,44 +40,14 @@ impl<B: Backend> Connection<B> {
             )
             .await;
         }
-        let backup = self.client_session.backup.as_ref();
         let mut fetched =
-            Fetched { durable_copy_count, ..Fetched::new(&needs, backend, server, backup).await };
-        let (node, login) = (AdminAdapter { server, backend }, &self.client_session.login);
-        if needs.contains(&Fetch::Upgrade) {
-            fetched.level = Some(node.execute_at_leader("raft.upgrade", [], login).await);
+            Fetched { durable_copy_count, ..Fetched::new(&needs, backend, server).await };
+        if needs.contains(&Fetch::AdminReplies) {
+            self.execute_admin_commands(&mut fetched).await;
         }
-        if needs.contains(&Fetch::Verification) {
-            fetched.verified = Some(node.execute_at_leader("raft.verify", [], login).await);
-        }
-        let Some((command, request)) = self.requests.last_server_command() else {
-            return Ok(fetched);
-        };
-        let arguments = command.arguments(Arguments::decode_unchecked(request));
-        if command.is_admin_request() {
-            fetched.admin_reply =
-                Some(node.execute_at_leader(command.name, arguments, login).await);
-        } else if command.name == "raft.status"
-            && raft_commands::asks_for_leader_status(arguments.clone())
-        {
-            fetched.admin_reply = Some(backend.leader_status(login.caller()).await);
-        } else if let Kind::Fetch(Fetch::Takeover) = command.kind {
-            let arguments = Vec::from_iter(arguments);
-            let step = backend.take_over(&arguments);
-            fetched.admin_reply =
-                Some(admin_request(login.actor(), command.name, &arguments, step).await);
-        } else if let Kind::Fetch(Fetch::Backup) = command.kind {
-            fetched.backup = Some(backup::begin(arguments, backend, server).await);
-        } else if let Kind::Fetch(Fetch::StaleBackup) = command.kind {
-            fetched.backup = Some(backup::begin_stale(backend).await);
-        } else if let Kind::Fetch(Fetch::Digests) = command.kind {
-            fetched.admin_reply = Some(backup::read_digests(arguments, backend).await);
-        } else if let Kind::Fetch(Fetch::Archive) = command.kind {
-            fetched.admin_reply = Some(match command.name {
-                "raft.backup|log" => backup::read_log(arguments, backend, server).await,
-                _ => backend.note_archive(arguments.last()).await,
-            });
-        } else if let Kind::Fetch(Fetch::ClusterConfigChange) = command.kind
+        if let Some((command, request)) = self.requests.last_server_command()
+            && let Kind::Fetch(Fetch::ClusterConfigChange) = command.kind
+            && let arguments = command.arguments(Arguments::decode_unchecked(request))
             && let Some(changes) = ClusterChanges::of(server, arguments)
         {
             (fetched.config_outcome, fetched.local_only_reason) =

@@ -15,7 +15,7 @@ use store::arguments::Arguments;
 use super::transactions::Transaction;
 use super::{Connection, CounterGuard, MAX_READ_AHEAD_WHILE_STALLED};
 use crate::backend::Backend;
-use crate::fetch::backup::last_acknowledged_index;
+use crate::fetch::catch_up::last_acknowledged_index;
 use crate::handlers::durability::WaitRequest;
 use crate::route_target::RouteTarget;
 use crate::server::client_list::{Pause, Suspension};

@@ -357,6 +357,9 @@ impl Pipeline {
     pub fn required_fetches(&self) -> Vec<Fetch> {
         let needs = |(target, _)| match target {
             RouteTarget::Server(Command { kind: commands::Kind::Fetch(fetch), .. }) => Some(*fetch),
+            RouteTarget::Server(Command { kind: commands::Kind::Admin(..), .. }) => {
+                Some(Fetch::AdminReplies)
+            }
             // This read makes the node catch up, so it sends no invalidation for earlier changes.
             RouteTarget::Server(Command { name: "client|tracking", .. }) => {
                 Some(Fetch::ClusterConfig)

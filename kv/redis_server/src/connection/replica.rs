@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use super::Connection;
 use crate::backend::Backend;
 use crate::connection_state::ReplicaHandshake;
-use crate::fetch::backup::catch_up;
+use crate::fetch::catch_up::catch_up;
 use crate::parser::{Parser, Progress};
 use crate::server::RedisServer;
 use crate::server::client_list::Client;

@@ -20,19 +20,12 @@ impl<B: Backend> Connection<B> {
     pub(super) fn compose_replies(&mut self, outcome: Option<&Outcome>, fetched: &Fetched) {
         let server = &self.permit.server;
         let status = || self.backend.status();
-        let describe = |files| self.backend.describe(server, files);
-        let history = || self.backend.history();
-        let record = |from| self.backend.record(from);
         let now = (server.settings.clock)();
         let took = now - self.client_session.client.last_request_at.get();
-        let (status, describe, history, record) = (&status, &describe, &history, &record);
         let node = NodeAccess {
             local_ip: self.client_session.client.local_ip,
             server,
-            status,
-            describe,
-            history,
-            record,
+            status: &status,
             fetched,
             took,
             server_reply_bytes: 0.into(),

@@ -80,6 +80,7 @@ pub fn route(transactions: &mut Transactions, target: RouteTarget, request: &[u8
         Kind::Quit | Kind::Subscription(..) | Kind::MessageStream => {}
         Kind::Plain
         | Kind::Fetch(_)
+        | Kind::Admin(..)
         | Kind::Mode
         | Kind::Login
         | Kind::Users

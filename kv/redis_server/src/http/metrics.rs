@@ -3,6 +3,7 @@
 use admin::protocol::exposition::Page;
 use admin::protocol::exposition::seconds;
 use admin::server::metrics;
+use config::limits::Files;
 use servers::group::api::{Filled, Status};
 use store::link::Phase;
 
@@ -16,11 +17,12 @@ pub fn page(
     server: &RedisServer,
     status: Status,
     fetched: &Fetched,
+    files: Option<Files>,
     leaders_seen: u64,
     certificate_ends: Vec<(&str, u64)>,
 ) -> String {
     let view = server.view(status);
-    let mut page = metrics::node(&view, leaders_seen, server.listed, fetched.files);
+    let mut page = metrics::node(&view, leaders_seen, server.listed, files);
     add_data_metrics(&mut page, server, fetched);
     add_limit_metrics(&mut page, server, &view.status);
     add_client_metrics(&mut page, server);

@@ -5,11 +5,10 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use servers::group::status::Leadership;
+use servers::node::mailbox::Mailbox;
 use store::arguments;
 use store::reply;
 use store::users::DEFAULT_NAME;
-use tokio::sync::watch;
 
 use crate::backend::Backend;
 use crate::background::user_sync;
@@ -75,7 +74,7 @@ pub async fn check_permissions(
 pub async fn transfer_leadership(
     server: &RedisServer,
     backend: &impl Backend,
-    mut leadership: watch::Receiver<Leadership>,
+    mailbox: &Mailbox,
     out: &mut Vec<u8>,
 ) {
     if !server.has_data(|| backend.status()) {
@@ -87,7 +86,8 @@ pub async fn transfer_leadership(
         .others(status.leader)
         .any(|host| host.votes && host.kind.can_lead() && !host.is_down)
     {
-        backend.ask_for_transfer();
+        let mut leadership = mailbox.published().leadership();
+        mailbox.ask_for_transfer();
         let is_over =
             leadership.wait_for(|now| now.leader.is_some() && now.leader != status.leader);
         let timeout = server.settings.silent_after + TRANSFER_TIMEOUT;

@@ -217,12 +217,7 @@ impl RedisServer {
     }
 
     /// Returns the limits of the data and of the clients' buffers.
-    pub fn memory_limits(&self) -> [Limit; 2] {
+    pub(crate) fn memory_limits(&self) -> [Limit; 2] {
         self.memory.limits(self.client_bytes.get())
-    }
-
-    /// Returns how many bytes of data a new member must be able to hold.
-    pub fn needed_capacity(&self) -> u64 {
-        self.memory.needed_capacity()
     }
 }

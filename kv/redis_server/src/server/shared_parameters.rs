@@ -55,7 +55,7 @@ impl RedisServer {
     }
 
     /// Returns how many clients may be connected.
-    pub fn max_clients(&self) -> usize {
+    pub(crate) fn max_clients(&self) -> usize {
         self.shared.max_clients.get()
     }
 

@@ -6,7 +6,7 @@ use super::RedisServer;
 
 impl RedisServer {
     /// Returns why the store refuses writes, according to the last polled gauge.
-    pub fn obstacle(&self) -> Option<Obstacle> {
+    pub(crate) fn obstacle(&self) -> Option<Obstacle> {
         let gauge = self.memory.gauge();
         if gauge.link.phase.is_open() {
             Some(if gauge.link.is_partial { Obstacle::Loading } else { Obstacle::Migration })

@@ -214,7 +214,8 @@ async fn serve_clients(
     if let Some((claimed, name)) = sentinel
         && let Ok(listeners) = claimed.listen()
     {
-        let sentinel = Sentinel::new(name, Rc::clone(&server), Rc::clone(&backend));
+        let sentinel =
+            Sentinel::new(name, Rc::clone(&server), Rc::clone(&backend), mailbox.clone());
         tokio::task::spawn_local(sentinel.serve(listeners, mailbox.published().leadership()));
     }
     tokio::task::spawn_local(memory_trimming::trim_when_calm(mailbox.clone()));
@@ -231,7 +232,8 @@ async fn serve_clients(
     }
     match http.map(BoundAddress::listen) {
         Some(Ok(listeners)) => {
-            let http = Http::new(Rc::clone(&server), Rc::clone(&backend));
+            let http =
+                Http::new(Rc::clone(&server), Rc::clone(&backend), Arc::clone(&backend.admin));
             tokio::task::spawn_local(http.serve(listeners, mailbox.published().leadership()));
         }
         Some(Err(error)) => log::error!("cannot serve HTTP at http.listen: {error}"),

@@ -10,7 +10,7 @@ use crate::server::node::Admin;
 
 impl Admin {
     /// Replies with the digests of the deep check at an index, by default of the newest.
-    pub async fn read_digests(&self, index: Option<LogIndex>) -> Reply {
+    pub(crate) async fn read_digests(&self, index: Option<LogIndex>) -> Reply {
         let result = match self.mailbox.digests(index).await {
             Ok(result) => result,
             Err(VerifyError::Stopped) => {

@@ -9,16 +9,25 @@ use servers::os::clock;
 use servers::storage::DirectoryDisk;
 use servers::storage::format::excerpt::Excerpt;
 use servers::storage::retention::WithRetained;
-use states::Time;
 
 use crate::protocol::backup::{SHORT, TRIMMED};
 use crate::protocol::resp::Reply;
+use crate::server::frontend::Frontend;
 use crate::server::node::Admin;
 
 impl Admin {
     /// Replies with an excerpt, and with the time of day up to which it completes the acknowledged
-    /// writes, or 0 if there are more. The node must have all that were acknowledged by `asked`.
-    pub async fn read_log(&self, after: Option<LogIndex>, asked: Time) -> Reply {
+    /// writes, or 0 if there are more. A partitioned node refuses, so that it is not mistaken for
+    /// a node of an idle cluster.
+    pub(crate) async fn read_log(
+        &self,
+        frontend: &impl Frontend,
+        after: Option<LogIndex>,
+    ) -> Reply {
+        let asked = clock::now();
+        if frontend.catch_up().await.is_err_and(|why| !why.is_witness) {
+            return Reply::Error("TRYAGAIN this node has no leader, or is behind it".into());
+        }
         if let Some(refusal) = self.refusal_of_witness() {
             return Reply::Error(refusal);
         }
