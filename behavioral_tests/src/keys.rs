@@ -13,7 +13,7 @@ use library::simulation::{
     Answer, Chance, Checked, Exchange, Inside, Profile, Request, Violation, Workload,
 };
 use linearizability::kv::{self, Command, Keyspace, Operation, Reply};
-use linearizability::{Event, Verdict};
+use linearizability::{Event, Linearizability};
 use servers::group::api::{Batch, Outcome};
 use store::{Store, arguments};
 
@@ -318,9 +318,9 @@ impl Workload for Keys {
         self.replay()?;
         let operations = self.history.len() as u64;
         match self.verdict() {
-            Verdict::Linearizable => Ok(Checked { good: operations, undecided: 0 }),
-            Verdict::NotLinearizable(why) => Err(format!("linearizability: {why}")),
-            Verdict::Unknown => Ok(Checked { good: 0, undecided: operations }),
+            Linearizability::Linearizable => Ok(Checked { good: operations, undecided: 0 }),
+            Linearizability::NotLinearizable(why) => Err(format!("linearizability: {why}")),
+            Linearizability::Unknown => Ok(Checked { good: 0, undecided: operations }),
         }
     }
 }
@@ -345,13 +345,13 @@ fn read(reply: &Bytes) -> Result<Reply, Violation> {
 impl Keys {
     /// Tries the order of commits first: each write of unknown outcome multiplies the orders that a
     /// search must try.
-    fn verdict(&self) -> Verdict {
+    fn verdict(&self) -> Linearizability {
         let writes = (1..).zip(&self.committed).filter_map(|(place, encoding)| {
             Some((place, self.drawn.get(encoding).filter(|it| it.is_write() && !is_fleeting(it))?))
         });
         let order = order::propose(&self.history, &self.places, writes.collect());
         match kv::is_linearization(&self.history, &order) {
-            true => Verdict::Linearizable,
+            true => Linearizability::Linearizable,
             false => kv::check_within(&self.history, BUDGET).verdict,
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use behavioral_tests::chaos::profiles::{Length, Profile};
 use behavioral_tests::chaos::workloads::history;
 use behavioral_tests::chaos::{self, Plan, Report, kinds};
-use linearizability::Verdict;
+use linearizability::Linearizability;
 
 use crate::common::cluster::builder;
 use crate::common::program;
@@ -47,14 +47,14 @@ fn what_clients_see_while_links_and_processes_fail_is_linearizable() {
 
 #[test]
 fn a_run_is_bad_that_is_not_linearizable_or_not_checked_or_proves_little() {
-    let bad = Verdict::NotLinearizable("INCR a -> 2".into());
+    let bad = Linearizability::NotLinearizable("INCR a -> 2".into());
     for (acknowledged, verdict, said) in [
-        (1_000, Verdict::Linearizable, None),
+        (1_000, Linearizability::Linearizable, None),
         (1_000, bad, Some("not linearizable: INCR a -> 2")),
-        (1_000, Verdict::Unknown, Some("the history is too large to check")),
+        (1_000, Linearizability::Unknown, Some("the history is too large to check")),
         (
             990,
-            Verdict::Linearizable,
+            Linearizability::Linearizable,
             Some("only 99 operations a second were acknowledged, 100 at least"),
         ),
     ] {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use behavioral_tests::same_data;
 use linearizability::kv::Command;
-use testbed::history::{Connection, History, Outcome};
+use testbed::history::{CommandOutcome, Connection, History};
 use testbed::load::{self, Mix, Plan, Report};
 
 use super::TIMEOUT;
@@ -82,7 +82,7 @@ fn send(history: &Arc<History>, address: &str, bytes: usize, commands: &[Command
         super::cluster::await_some("answers", || {
             let (outcomes, result) = connection.pipeline(some);
             result.expect("a connection");
-            outcomes.iter().all(Outcome::is_answer).then_some(())
+            outcomes.iter().all(CommandOutcome::is_answer).then_some(())
         });
     }
 }

@@ -15,7 +15,7 @@ use console::signals::Interrupt;
 use linearizability::kv;
 use testbed::Builder;
 use testbed::faults::FaultTarget;
-use testbed::history::{Connection, History, Outcome};
+use testbed::history::{CommandOutcome, Connection, History};
 
 use super::cluster::{Ends, FaultyCluster};
 use super::faults::{Fault, Injector, Round};
@@ -341,5 +341,5 @@ fn takes_write(history: &Arc<History>, address: &str) -> bool {
         return false;
     };
     let (outcomes, _) = connection.pipeline(&[kv::Command::Incr(b"returns".to_vec())]);
-    outcomes.iter().all(Outcome::is_answer)
+    outcomes.iter().all(CommandOutcome::is_answer)
 }

@@ -32,8 +32,8 @@ use crate::boxed_machine::{BoxedMachine, Factory};
 use crate::error::failed;
 use crate::witness_machine::NoMachine;
 use crate::{
-    Driver, DriverSettings, DriverStage, Error, ErrorKind, NotStarted, Restore, Security, Service,
-    Source, cannot_serve, memory_limit, node_settings, ports, restore,
+    Driver, DriverSettings, DriverStage, Error, ErrorKind, NotStarted, Restore, RestoreSource,
+    Security, Service, cannot_serve, memory_limit, node_settings, ports, restore,
 };
 
 /// The RAM that is assumed where the system does not tell it.
@@ -56,7 +56,7 @@ pub struct Embedded {
     /// A new node does not ask for membership.
     pub waits_to_be_added: bool,
     /// The state with which it bootstraps a cluster.
-    pub source: Option<Source>,
+    pub source: Option<RestoreSource>,
     /// All other settings.
     pub config: Config,
 }

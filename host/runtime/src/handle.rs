@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use crate::boxed_machine::Factory;
 use crate::embedded::{Published, StartInterrupt};
 use crate::stopping_nodes::{self, End};
-use crate::{Embedded, Error, Source};
+use crate::{Embedded, Error, RestoreSource};
 
 /// Interval at which [`Running::ready`] looks at the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -57,7 +57,7 @@ impl Running {
     /// If the node ends before that.
     pub async fn launch(embedded: Embedded, factory: Factory) -> Result<Running, Error> {
         let mut directories = vec![&*embedded.config.data];
-        if let Some(Source::Survivor(directory)) = &embedded.source {
+        if let Some(RestoreSource::Survivor(directory)) = &embedded.source {
             directories.push(directory);
         }
         stopping_nodes::wait_for(&directories, &stopping_nodes::ports_of(&embedded.config)).await;

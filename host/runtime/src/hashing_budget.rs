@@ -56,7 +56,7 @@ impl HashingBudget {
         may
     }
 
-    /// Measures a digest, whose steps `begin` returns.
+    /// Records how long the digest takes.
     pub fn measure(&self, begin: impl FnOnce() -> FieldHashSteps) -> FieldHashSteps {
         let (cost, started) = (Arc::clone(&self.cost), Instant::now());
         let mut steps = begin();

@@ -3,7 +3,7 @@
 //!
 //! - [`Driver`] performs what the [lifecycle](servers::lifecycle) decides, and has a [`Service`]
 //!   start each incarnation; `bootstrap_port` answers until there is a cluster;
-//! - a [`Source`] has the state with which a restored cluster begins; [`takeover`] has the
+//! - a [`RestoreSource`] has the state with which a restored cluster begins; [`takeover`] has the
 //!   files of a forced takeover, `uploads` those of a restore or a recovery, and `succession` proves
 //!   a successor to nodes with outdated credentials;
 //! - [`node_settings`] turns a configuration into the settings of a node; [`ports`], [`memory_limit`] and
@@ -40,6 +40,6 @@ pub use driver::{Driver, DriverSettings, DriverStage, Service};
 pub use embedded::Embedded;
 pub use error::{Error, ErrorKind, NotStarted};
 pub use handle::Running;
-pub use restore::{Restore, Source};
+pub use restore::{Restore, RestoreSource};
 pub use security::Security;
 pub use uploads::CheckUpload;

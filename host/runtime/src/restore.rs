@@ -27,7 +27,7 @@ use crate::{DriverSettings, Embedded};
 
 /// Where a new cluster gets its state.
 #[derive(Clone, Debug)]
-pub enum Source {
+pub enum RestoreSource {
     /// A backup.
     Backup(PathBuf),
     /// The data directory of a stopped node.
@@ -37,7 +37,7 @@ pub enum Source {
 /// Fills the empty directory of an initial member with a state that was checked.
 pub type Restore = Box<dyn FnOnce(&mut DirectoryDisk, &Identity) -> Result<(), OpenError>>;
 
-impl Source {
+impl RestoreSource {
     /// Reads the source if the node may bootstrap a cluster, and names it in the node's offer.
     pub(crate) fn prepare(
         &self,
@@ -47,8 +47,8 @@ impl Source {
         machine: impl FnOnce() -> BoxedMachine,
     ) -> Result<Option<Restore>, Failure> {
         let (setter, path) = match self {
-            Source::Backup(path) => ("Builder::restore", path),
-            Source::Survivor(path) => ("Builder::recover", path),
+            RestoreSource::Backup(path) => ("Builder::restore", path),
+            RestoreSource::Survivor(path) => ("Builder::recover", path),
         };
         let refuse = |why: String| Failure::new(exit::DATA, format!("{setter}: {why}"));
         let data = config.data.display();
@@ -61,7 +61,7 @@ impl Source {
         match found {
             Directory::Empty(Some(bootstrapper)) if bootstrapper.offer().objection.is_none() => {
                 let read = match self {
-                    Source::Backup(_) => {
+                    RestoreSource::Backup(_) => {
                         of_backup(path, application, embedded.0.program, machine()).map_err(
                             |refusal| {
                                 embedded.1.set(refusal.is_outdated.then_some(Cause::Outdated));
@@ -69,7 +69,7 @@ impl Source {
                             },
                         )
                     }
-                    Source::Survivor(_) => {
+                    RestoreSource::Survivor(_) => {
                         of_survivor(path, application, embedded, machine(), Purpose::Recovery)
                     }
                 };

@@ -99,7 +99,7 @@ impl Cluster {
     /// addresses were given explicitly.
     pub fn configured_addresses(&self) -> Vec<String> {
         let again = self.fallback.has_local_node().then(|| Cluster::new(None).ok()).flatten();
-        again.map(|cluster| cluster.candidates()).unwrap_or_default()
+        again.map(|cluster| cluster.addresses_to_try()).unwrap_or_default()
     }
 
     /// Skips addresses at which a cluster with a different ID answers.
@@ -145,14 +145,14 @@ impl Cluster {
     }
 
     /// Returns all addresses that may be tried, including those of the listed members.
-    pub fn candidates(&self) -> Vec<String> {
+    pub fn addresses_to_try(&self) -> Vec<String> {
         self.addresses.iter().chain(self.fallback.unused_addresses()).cloned().collect()
     }
 
     /// Asks for a node's status. The request is safe to repeat, so if a node hangs, the next is
     /// tried.
     pub(crate) fn call_status(&mut self) -> Result<Reply, ClusterError> {
-        let (usual, mut others) = (self.timeout, self.candidates().len() - 1);
+        let (usual, mut others) = (self.timeout, self.addresses_to_try().len() - 1);
         if others > 0 {
             self.set_timeout(usual.min(STATUS_TIMEOUT));
         }
@@ -275,7 +275,7 @@ impl Cluster {
                     self.advance_to_next_address();
                 }
                 Ok((mut client, reply)) => {
-                    if self.candidates().len() > 1
+                    if self.addresses_to_try().len() > 1
                         && let Some(why) = why_unbootstrapped(&mut client, &reply)
                     {
                         failures.push((address.clone(), why));

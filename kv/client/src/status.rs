@@ -51,7 +51,7 @@ pub fn ask_leader(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
         let search = LeaderSearch {
             cluster: None,
             first: Some((cluster.address().to_owned(), first)),
-            addresses: cluster.candidates(),
+            addresses: cluster.addresses_to_try(),
             through_followers: true,
         };
         match login::dialer().find_leader(search) {

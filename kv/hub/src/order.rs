@@ -54,8 +54,8 @@ impl Hub {
 
     /// Returns whether a removal could take data that is due to a waiter that arrived before this
     /// time.
-    pub fn is_contested(&self, key: &Key, before: Time) -> bool {
-        self.waiters.is_contested(key, before)
+    pub fn has_waiter_with_claim(&self, key: &Key, before: Time) -> bool {
+        self.waiters.has_waiter_with_claim(key, before)
     }
 
     /// Returns whether a blocking command on this key must line up behind other clients.

@@ -38,7 +38,7 @@ pub struct Difference {
 
 /// The result of a comparison.
 #[derive(Debug, Default)]
-pub struct Outcome {
+pub struct DataComparison {
     /// The number of keys that were compared.
     pub keys: u64,
     /// The differences found, up to about a thousand.
@@ -77,7 +77,7 @@ pub(crate) struct DatabaseScan {
 
 /// Compares two servers that nobody writes to. Afterwards, any database may be selected on the
 /// connections.
-pub fn compare_servers(first: &mut Client, second: &mut Client) -> anyhow::Result<Outcome> {
+pub fn compare_servers(first: &mut Client, second: &mut Client) -> anyhow::Result<DataComparison> {
     ServerPair::new([first, second], DataOrigin::Copy)?.compare_all(|_| true, |_| Ok(()))
 }
 
@@ -131,8 +131,8 @@ impl<'a> ServerPair<'a> {
         &mut self,
         wanted: impl Fn(&[u8]) -> bool,
         mut report_progress: impl FnMut(u64) -> anyhow::Result<()>,
-    ) -> anyhow::Result<Outcome> {
-        let mut outcome = Outcome { keys: 0, differences: self.compare_functions()? };
+    ) -> anyhow::Result<DataComparison> {
+        let mut outcome = DataComparison { keys: 0, differences: self.compare_functions()? };
         for mut walk in (0..DATABASES).map(DatabaseScan::new) {
             while outcome.differences.len() < MAX_DIFFERENCES
                 && let Some(mut keys) = walk.next_keys(self)?

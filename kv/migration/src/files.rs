@@ -23,7 +23,7 @@ pub use redis_server::KEEP_NODE_PASSWORD;
 
 pub use parsing::Summary;
 use parsing::{Item, ReadContext, Sink};
-use source::Source;
+use source::InputFile;
 pub use source::{ReadProgress, is_piped, open, unreadable};
 pub use unsupported::{AllowedDrops, UnsupportedData};
 pub use users::Users;
@@ -66,7 +66,7 @@ fn as_requests(put: RequestSink) -> impl FnMut(u8, Item) -> anyhow::Result<()> {
 pub struct Files {
     name: String,
     /// The files in the order in which they are applied; at least one.
-    sources: Vec<Source>,
+    sources: Vec<InputFile>,
     has_manifest: bool,
     /// The directories that may contain an ACL file.
     acl_directories: Vec<PathBuf>,
@@ -83,8 +83,8 @@ impl Files {
         let listed = manifest::files(path)?;
         let mut gauge = ReadProgress::default();
         let paths = listed.clone().unwrap_or_else(|| vec![path.to_owned()]);
-        let sources = paths.iter().map(|path| Source::open(path, &mut gauge));
-        let sources: Vec<Source> = sources.collect::<Result<_, _>>()?;
+        let sources = paths.iter().map(|path| InputFile::open(path, &mut gauge));
+        let sources: Vec<InputFile> = sources.collect::<Result<_, _>>()?;
         let directory = (!is_piped(path)).then(|| paths[0].with_file_name(""));
         let above =
             directory.as_ref().filter(|_| listed.is_some()).map(|directory| directory.join(".."));
@@ -155,7 +155,8 @@ impl Files {
             return Err(Failure::new(exit::DATA, text).into());
         }
         let (mut context, count) = (ReadContext::new("", drops, sink), self.sources.len());
-        for (Source { name, head, mut content, .. }, number) in self.sources.into_iter().zip(1..) {
+        for (InputFile { name, head, mut content, .. }, number) in self.sources.into_iter().zip(1..)
+        {
             (context.name, context.offset) = (name, 0);
             if rdb::has_signature(&head) {
                 rdb::read(&mut content, &mut context)?;

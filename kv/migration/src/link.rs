@@ -161,7 +161,7 @@ impl Link {
             Reply::Error(error) => return Err(refusal(&error)),
             Reply::Array(pairs) => {
                 let values = pairs.iter().skip(1).step_by(2);
-                Status::take(&mut values.map_while(|value| match value {
+                Status::parse(&mut values.map_while(|value| match value {
                     Reply::Bulk(bytes) => Some(&bytes[..]),
                     _ => None,
                 }))

@@ -128,8 +128,8 @@ impl Status {
         ]
     }
 
-    /// Takes the values of the [`FIELDS`](Status::FIELDS); `None` if they are invalid.
-    pub fn take<'a>(words: &mut impl Iterator<Item = &'a [u8]>) -> Option<Status> {
+    /// Parses the values of the [`FIELDS`](Status::FIELDS); `None` if they are invalid.
+    pub fn parse<'a>(words: &mut impl Iterator<Item = &'a [u8]>) -> Option<Status> {
         let name = words.next()?;
         let (_, phase) = Phase::NAMES.into_iter().find(|(known, _)| known.as_bytes() == name)?;
         Some(Status {
@@ -212,7 +212,7 @@ impl Link {
 
     /// Decodes the words after [`MARK`]. Returns `None` if they are invalid.
     pub fn read(mut parts: Arguments) -> Option<Link> {
-        let (begun, status) = (parts.next()?.to_vec(), Status::take(&mut parts)?);
+        let (begun, status) = (parts.next()?.to_vec(), Status::parse(&mut parts)?);
         let fed_at = parts.next().and_then(parse_decimal);
         let claim = match parts.next() {
             Some(token) => Some(SwitchClaim {

@@ -17,7 +17,7 @@ use crate::options::{Compare, Load};
 use crate::redis::Redis;
 use crate::report::{format_micros, format_rounded, percent, table};
 use crate::requests::Operation::{self, Get, Set};
-use crate::rounds::{self, Round, Verdict};
+use crate::rounds::{self, Round, RoundsSummary};
 use crate::samples::{self, Sample};
 use crate::series::{Point, Series, panel_spec};
 use crate::test_servers::{self, Server, TestCluster};
@@ -56,7 +56,7 @@ struct Row {
     /// Number of rounds that must be clean.
     enough: usize,
     rounds: Vec<Round>,
-    verdict: Option<Verdict>,
+    verdict: Option<RoundsSummary>,
 }
 
 /// Runs the subcommand.
@@ -160,7 +160,8 @@ impl Row {
         let Row { operation, clients, pipeline, .. } = self;
         let depth = if *pipeline == 1 { String::new() } else { format!(" × {pipeline}") };
         let mut cells = vec![format!("{operation} {clients}{depth}"), self.transport.clone()];
-        let Some(Verdict { ours, theirs, ratio, noisy, clean, rounds, .. }) = self.verdict else {
+        let Some(RoundsSummary { ours, theirs, ratio, noisy, clean, rounds, .. }) = self.verdict
+        else {
             return cells;
         };
         let of_theirs = |figure: fn(Sample) -> String| theirs.map_or("-".to_owned(), figure);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use client::Client;
 use console::text;
 
-use crate::replies::{Outcome, ReplyParser};
+use crate::replies::{ReplyOutcome, ReplyParser};
 use crate::requests::{Requests, Session};
 
 /// Maximum size of requests that are sent together, in bytes, unless a single one is larger.
@@ -104,7 +104,7 @@ impl Connection {
     pub fn read(
         &mut self,
         buffer: &mut [u8],
-        mut answered: impl FnMut(u64, Outcome<'_>),
+        mut answered: impl FnMut(u64, ReplyOutcome<'_>),
     ) -> Result<(), ConnectionLost> {
         loop {
             let stream: &mut dyn Read = self.encrypted.as_mut().map_or(&mut self.stream, |tls| tls);
@@ -138,9 +138,9 @@ impl Connection {
     }
 }
 
-fn unasked_text(outcome: Outcome<'_>) -> String {
+fn unasked_text(outcome: ReplyOutcome<'_>) -> String {
     match outcome {
-        Outcome::Refused(text) => text::plain(&String::from_utf8_lossy(text)),
-        Outcome::Done | Outcome::Nothing => "it sent an unsolicited reply".into(),
+        ReplyOutcome::Refused(text) => text::plain(&String::from_utf8_lossy(text)),
+        ReplyOutcome::Done | ReplyOutcome::Nothing => "it sent an unsolicited reply".into(),
     }
 }

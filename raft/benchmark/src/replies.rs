@@ -10,7 +10,7 @@ const MOST_BYTES: i64 = 512 << 20;
 
 /// Kind of reply to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome<'a> {
+pub enum ReplyOutcome<'a> {
     /// The reply is a value.
     Done,
     /// The reply is null: the key does not exist.
@@ -40,7 +40,7 @@ impl ReplyParser {
     pub fn feed(
         &mut self,
         mut bytes: &[u8],
-        mut completed: impl FnMut(Outcome<'_>),
+        mut completed: impl FnMut(ReplyOutcome<'_>),
     ) -> Result<(), ProtocolError> {
         while !bytes.is_empty() {
             if self.string > 0 {
@@ -48,7 +48,7 @@ impl ReplyParser {
                 self.string -= taken;
                 bytes = &bytes[taken as usize..];
                 if self.string == 0 {
-                    self.value(Outcome::Done, &mut completed);
+                    self.value(ReplyOutcome::Done, &mut completed);
                 }
                 continue;
             }
@@ -75,16 +75,16 @@ impl ReplyParser {
     fn line(
         &mut self,
         line: &[u8],
-        completed: impl FnMut(Outcome<'_>),
+        completed: impl FnMut(ReplyOutcome<'_>),
     ) -> Result<(), ProtocolError> {
         let (kind, rest) = line.split_at(1);
         let rest = rest.trim_ascii_end();
         let length = || std::str::from_utf8(rest).ok()?.parse::<i64>().ok();
         let outcome = match kind {
-            b"+" | b":" => Outcome::Done,
-            b"-" => Outcome::Refused(&rest[..rest.len().min(MOST_TEXT)]),
+            b"+" | b":" => ReplyOutcome::Done,
+            b"-" => ReplyOutcome::Refused(&rest[..rest.len().min(MOST_TEXT)]),
             b"$" | b"*" => match length() {
-                Some(-1) => Outcome::Nothing,
+                Some(-1) => ReplyOutcome::Nothing,
                 Some(length @ 0..=MOST_BYTES) if kind == b"$" => {
                     self.string = length as u64 + 2;
                     return Ok(());
@@ -92,7 +92,7 @@ impl ReplyParser {
                 Some(length @ 0..=MOST_BYTES) => {
                     self.elements = self.elements.saturating_add(length as u64);
                     self.within_array = true;
-                    Outcome::Done
+                    ReplyOutcome::Done
                 }
                 _ => return Err(ProtocolError),
             },
@@ -103,11 +103,11 @@ impl ReplyParser {
     }
 
     /// Handles the end of a value, which may also be the end of the reply.
-    fn value(&mut self, outcome: Outcome<'_>, mut completed: impl FnMut(Outcome<'_>)) {
+    fn value(&mut self, outcome: ReplyOutcome<'_>, mut completed: impl FnMut(ReplyOutcome<'_>)) {
         if self.elements > 0 {
             self.elements -= 1;
         } else {
-            completed(if self.within_array { Outcome::Done } else { outcome });
+            completed(if self.within_array { ReplyOutcome::Done } else { outcome });
             self.within_array = false;
         }
     }
@@ -125,9 +125,9 @@ mod tests {
         for end in cuts.iter().copied().chain([bytes.len()]) {
             replies.feed(&bytes[begin..end], |outcome| {
                 told.push(match outcome {
-                    Outcome::Done => "done".to_owned(),
-                    Outcome::Nothing => "nothing".to_owned(),
-                    Outcome::Refused(text) => String::from_utf8_lossy(text).into_owned(),
+                    ReplyOutcome::Done => "done".to_owned(),
+                    ReplyOutcome::Nothing => "nothing".to_owned(),
+                    ReplyOutcome::Refused(text) => String::from_utf8_lossy(text).into_owned(),
                 });
             })?;
             begin = end;

@@ -9,7 +9,7 @@ use console::text;
 use hdrhistogram::Histogram;
 
 use crate::machine::Usage;
-use crate::replies::Outcome;
+use crate::replies::ReplyOutcome;
 
 /// Maximum number of different words that are counted separately. The rest count as [`OTHER`].
 const MOST_WORDS: usize = 50;
@@ -100,9 +100,9 @@ impl LoadResults {
     }
 
     /// Records a reply at `now` to a request that was due at `due`.
-    pub fn record_reply(&mut self, due: u64, now: u64, outcome: Outcome<'_>) {
+    pub fn record_reply(&mut self, due: u64, now: u64, outcome: ReplyOutcome<'_>) {
         self.longest_wait = self.longest_wait.max(now - due);
-        if let Outcome::Refused(text) = outcome {
+        if let ReplyOutcome::Refused(text) = outcome {
             let text = text::plain(&String::from_utf8_lossy(text));
             count(&mut self.errors, text.split_whitespace().next().unwrap_or_default());
             self.first_error.get_or_insert(text);
@@ -110,7 +110,7 @@ impl LoadResults {
         }
         if self.window.contains(&now) {
             self.operations += 1;
-            self.nothing += u64::from(outcome == Outcome::Nothing);
+            self.nothing += u64::from(outcome == ReplyOutcome::Nothing);
         }
         if due >= self.window.start {
             self.latencies.saturating_record(now - due);

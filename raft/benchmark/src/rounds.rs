@@ -50,7 +50,7 @@ impl Spread {
 
 /// Summary of several rounds.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub struct Verdict {
+pub struct RoundsSummary {
     /// Our rate divided by theirs in the same round. `None` if too few rounds were clean, or if
     /// there is no other server.
     pub ratio: Option<Spread>,
@@ -70,7 +70,7 @@ pub struct Verdict {
 
 /// Summarizes rounds, of which at least `enough` must be clean. Returns `None` if there are no
 /// rounds.
-pub fn verdict(rounds: &[Round], enough: usize) -> Option<Verdict> {
+pub fn verdict(rounds: &[Round], enough: usize) -> Option<RoundsSummary> {
     let clean: Vec<Round> = rounds.iter().copied().filter(Round::is_clean).collect();
     let noisy = clean.len() < enough;
     let quoted = if noisy { rounds } else { &clean };
@@ -78,7 +78,7 @@ pub fn verdict(rounds: &[Round], enough: usize) -> Option<Verdict> {
         let ratios: Option<Vec<f64>> = quoted.iter().map(|round| round.ratio(figure)).collect();
         ratios.filter(|_| !noisy).and_then(Spread::of)
     };
-    Some(Verdict {
+    Some(RoundsSummary {
         ratio: ratio(|sample| sample.rate),
         cpu: ratio(|sample| sample.cpu),
         clean: clean.len(),

@@ -15,7 +15,7 @@ const MAX_GROUPS: usize = 100;
 const CALLERS: usize = 200;
 const DURATION: Duration = Duration::from_secs(5);
 
-type Outcome<T> = Result<T, Box<dyn Error>>;
+type Fallible<T> = Result<T, Box<dyn Error>>;
 
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Counter(u64);
@@ -36,7 +36,7 @@ impl MemoryMachine for Counter {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Outcome<()> {
+async fn main() -> Fallible<()> {
     let arguments = Vec::from_iter(env::args());
     let groups =
         arguments.get(1).and_then(|it| it.parse().ok()).filter(|it| (1..=MAX_GROUPS).contains(it));
@@ -67,7 +67,7 @@ async fn main() -> Outcome<()> {
     Ok(())
 }
 
-async fn start(groups: usize, directory: &str, process: usize) -> Outcome<Vec<Handle<Counter>>> {
+async fn start(groups: usize, directory: &str, process: usize) -> Fallible<Vec<Handle<Counter>>> {
     let mut nodes = Vec::new();
     for group in 0..groups {
         let members =
@@ -87,7 +87,7 @@ async fn start(groups: usize, directory: &str, process: usize) -> Outcome<Vec<Ha
     Ok(nodes)
 }
 
-async fn measure(nodes: &[Handle<Counter>]) -> Outcome<()> {
+async fn measure(nodes: &[Handle<Counter>]) -> Fallible<()> {
     tokio::time::sleep(DURATION).await; // the first comparison of digests passes
     let before = cpu_ticks()?;
     tokio::time::sleep(DURATION).await;
@@ -120,7 +120,7 @@ async fn measure(nodes: &[Handle<Counter>]) -> Outcome<()> {
 }
 
 /// Returns the process's CPU time, in hundredths of a second.
-fn cpu_ticks() -> Outcome<u32> {
+fn cpu_ticks() -> Fallible<u32> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     let fields = stat.rsplit_once(") ").ok_or("no name in /proc/self/stat")?.1.split(' ');
     Ok(fields.skip(11).take(2).map(str::parse::<u32>).sum::<Result<_, _>>()?)

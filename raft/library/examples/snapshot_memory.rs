@@ -12,7 +12,7 @@ use library::{Application, At, MemoryMachine, Node};
 /// Total size of the values, in bytes.
 const TOTAL: usize = 200 << 20;
 
-type Outcome<T> = Result<T, Box<dyn Error>>;
+type Fallible<T> = Result<T, Box<dyn Error>>;
 
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Texts<const VERIFIES: bool>(BTreeMap<usize, String>);
@@ -36,7 +36,7 @@ impl<const VERIFIES: bool> MemoryMachine for Texts<VERIFIES> {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Outcome<()> {
+async fn main() -> Fallible<()> {
     let arguments = Vec::from_iter(env::args().skip(1));
     let size = arguments.first().and_then(|it| it.parse().ok()).filter(|it| *it > 0);
     match (size, arguments.get(1).map(String::as_str)) {
@@ -46,7 +46,7 @@ async fn main() -> Outcome<()> {
     }
 }
 
-async fn measure<const VERIFIES: bool>(size: usize) -> Outcome<()> {
+async fn measure<const VERIFIES: bool>(size: usize) -> Fallible<()> {
     // Digests and automatic snapshots would clone the state at other times.
     let builder = || {
         let builder = Node::builder("texts", Texts::<VERIFIES>::default);
@@ -66,7 +66,7 @@ async fn measure<const VERIFIES: bool>(size: usize) -> Outcome<()> {
     Ok(())
 }
 
-fn mebibytes(field: &str) -> Outcome<f64> {
+fn mebibytes(field: &str) -> Fallible<f64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let value = status.lines().find_map(|line| line.strip_prefix(field)).ok_or("no such field")?;
     Ok(value.trim_end_matches("kB").trim().parse::<f64>()? / 1024.0)

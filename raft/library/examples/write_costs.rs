@@ -14,7 +14,7 @@ const CALLERS: u64 = 200;
 const DURATION: Duration = Duration::from_secs(3);
 const KEYS: u64 = 50;
 
-type Outcome<T> = Result<T, Box<dyn Error>>;
+type Fallible<T> = Result<T, Box<dyn Error>>;
 
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Counters {
@@ -40,7 +40,7 @@ impl MemoryMachine for Counters {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Outcome<()> {
+async fn main() -> Fallible<()> {
     let mut arguments = std::env::args().skip(1);
     let directory = arguments.next().ok_or("usage: write_costs DIRECTORY [MB]...")?;
     let data = tempfile::tempdir_in(&directory)?;
@@ -68,7 +68,7 @@ async fn start(
     data: &std::path::Path,
     size: u16,
     megabytes: usize,
-) -> Outcome<Vec<Handle<Counters>>> {
+) -> Fallible<Vec<Handle<Counters>>> {
     let members = Vec::from_iter((0..size).map(|node| format!("127.0.0.1:{}", 21_300 + node)));
     let ballast = move || vec!["x".repeat(100); megabytes * 10_000];
     let mut nodes = Vec::new();
@@ -87,7 +87,7 @@ async fn start(
     Ok(nodes)
 }
 
-async fn measure_writes(leader: &Handle<Counters>, follower: &Handle<Counters>) -> Outcome<()> {
+async fn measure_writes(leader: &Handle<Counters>, follower: &Handle<Counters>) -> Fallible<()> {
     let (end, mut callers) = (Instant::now() + DURATION, JoinSet::new());
     for key in 0..CALLERS {
         let node = leader.clone();
@@ -125,13 +125,13 @@ async fn measure_writes(leader: &Handle<Counters>, follower: &Handle<Counters>) 
 
 async fn timed<T, E: Error + 'static>(
     call: impl Future<Output = Result<T, E>>,
-) -> Outcome<Duration> {
+) -> Fallible<Duration> {
     let began = Instant::now();
     call.await?;
     Ok(began.elapsed())
 }
 
-async fn syncs(node: &Handle<Counters>) -> Outcome<u64> {
+async fn syncs(node: &Handle<Counters>) -> Fallible<u64> {
     let metrics = node.metrics().await?;
     let line = metrics.lines().find(|it| it.contains("_count{") && it.contains(r#"stage="sync""#));
     Ok(line.and_then(|line| line.rsplit(' ').next()).ok_or("no count of syncs")?.parse()?)

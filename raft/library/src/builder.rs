@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use config::embedded::{Given, Sources, check_application};
 use messages::MAX_LEASE_MICROS;
-use runtime::{BoxedMachine, Embedded, Factory, Running, Source};
+use runtime::{BoxedMachine, Embedded, Factory, RestoreSource, Running};
 use servers::group::outcomes::Program;
 
 use crate::application::codec::is_untyped;
@@ -33,7 +33,7 @@ pub struct Builder<A> {
     program: Program,
     sources: Sources,
     lease: Option<Duration>,
-    source: Option<Source>,
+    source: Option<RestoreSource>,
     waits_to_be_added: bool,
     factory: Factory,
     typed: PhantomData<fn() -> A>,
@@ -99,7 +99,7 @@ impl<A: Application> Builder<A> {
     /// node that has lost its directory gets the current data from its peers. The backup file is
     /// needed only while the data directory is empty.
     pub fn restore(mut self, backup: impl Into<PathBuf>) -> Self {
-        self.source = Some(Source::Backup(backup.into()));
+        self.source = Some(RestoreSource::Backup(backup.into()));
         self
     }
 
@@ -110,7 +110,7 @@ impl<A: Application> Builder<A> {
     /// whole log is applied, including commands that were never acknowledged. Commands that only
     /// other nodes had stored are lost.
     pub fn recover(mut self, directory: impl Into<PathBuf>) -> Self {
-        self.source = Some(Source::Survivor(directory.into()));
+        self.source = Some(RestoreSource::Survivor(directory.into()));
         self
     }
 
@@ -383,10 +383,10 @@ impl Builder<Untyped> {
     }
 }
 
-fn absolute(source: &Source) -> std::io::Result<Source> {
+fn absolute(source: &RestoreSource) -> std::io::Result<RestoreSource> {
     match source {
-        Source::Backup(path) => std::path::absolute(path).map(Source::Backup),
-        Source::Survivor(path) => std::path::absolute(path).map(Source::Survivor),
+        RestoreSource::Backup(path) => std::path::absolute(path).map(RestoreSource::Backup),
+        RestoreSource::Survivor(path) => std::path::absolute(path).map(RestoreSource::Survivor),
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct Session {
 
 /// Whether a command proposed in a session was applied. Returned by [`Session::outcome`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum SessionOutcome {
     /// The command was applied exactly once. Contains its reply, or `None` if the reply was too
     /// large for the session to cache (over 4 KiB).
     Applied(Option<Bytes>),
@@ -158,7 +158,7 @@ impl Session {
 
     /// Looks up whether the command with the sequence number `number` was applied. If it has not
     /// been applied yet, this call also guarantees that it never will be.
-    pub async fn outcome(&mut self, number: u64) -> Result<Outcome, ProposeError> {
+    pub async fn outcome(&mut self, number: u64) -> Result<SessionOutcome, ProposeError> {
         let mut answer = self.request_outcome(number).await?;
         if number <= self.last && is_too_high(&answer) {
             self.advance_window_to(number).await?;
@@ -166,10 +166,10 @@ impl Session {
         }
         match SessionAnswer::read(&answer) {
             Some(SessionAnswer::Reply(reply)) => {
-                Ok(Outcome::Applied(Some(answer.slice_ref(reply))))
+                Ok(SessionOutcome::Applied(Some(answer.slice_ref(reply))))
             }
-            Some(SessionAnswer::NotKept) => Ok(Outcome::Applied(None)),
-            Some(SessionAnswer::Closed) => Ok(Outcome::NotApplied),
+            Some(SessionAnswer::NotKept) => Ok(SessionOutcome::Applied(None)),
+            Some(SessionAnswer::Closed) => Ok(SessionOutcome::NotApplied),
             Some(SessionAnswer::TooHigh { .. }) => {
                 Err(ProposeError::Invalid("this number was never used".into()))
             }
@@ -178,7 +178,7 @@ impl Session {
                 | SessionAnswer::NoSession
                 | SessionAnswer::Opened(_)
                 | SessionAnswer::Ended,
-            ) => Ok(Outcome::Unknown),
+            ) => Ok(SessionOutcome::Unknown),
             None => Err(self.unresolved(number)),
         }
     }

@@ -2,7 +2,7 @@
 //! moment, between its call and its answer, at which it took effect.
 //!
 //! Shares no code with what it checks. If the search takes too long, the verdict is
-//! [`Verdict::Unknown`], never that the history is good.
+//! [`Linearizability::Unknown`], never that the history is good.
 //!
 //! In reading order: [`check`] (any [`Model`]) · `timing` (what must come before what) · `single_object_search`
 //! (the search) · [`kv`] (the model of a key-value store, key by key).
@@ -71,7 +71,7 @@ pub struct Event<O> {
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Linearizability {
     /// There is an order that explains every answer.
     Linearizable,
     /// No order explains every answer. The text shows what cannot be placed, in about thirty lines
@@ -85,7 +85,7 @@ pub enum Verdict {
 /// tries one operation in one state, and remembers at most one state. Operations of different
 /// processes are ordered by time only: one comes before another if it returned before the other was
 /// invoked.
-pub fn check<M: Model>(model: &M, history: &[Event<M::Operation>], budget: u64) -> Verdict {
+pub fn check<M: Model>(model: &M, history: &[Event<M::Operation>], budget: u64) -> Linearizability {
     let spans = timing::spans(history.iter().map(|one| (one.process, one.invoked, one.returned)));
     let mut slots: Vec<Slot<&M::Operation>> = Vec::new();
     let mut latest = HashMap::new();
@@ -101,13 +101,13 @@ pub fn check<M: Model>(model: &M, history: &[Event<M::Operation>], budget: u64) 
     }
     let mut object = ObjectSearch::new(Borrowed(model), slots);
     match object.is_completable(object.root(), &mut Budget(budget)) {
-        Ok(true) => Verdict::Linearizable,
-        Ok(false) => Verdict::NotLinearizable(report::describe_object(
+        Ok(true) => Linearizability::Linearizable,
+        Ok(false) => Linearizability::NotLinearizable(report::describe_object(
             &object,
             |event| report::line(history, event, model.describe(&history[event].operation)),
             |state| model.describe_state(state),
         )),
-        Err(BudgetExhausted) => Verdict::Unknown,
+        Err(BudgetExhausted) => Linearizability::Unknown,
     }
 }
 

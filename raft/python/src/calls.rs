@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use crate::machine::Shared;
-use crate::pending::{Failure, Outcome, Promise};
+use crate::pending::{Failure, OperationOutcome, Promise};
 use crate::results::{self, Computed, Reply};
 use crate::values::NEW_TYPES;
 use crate::{lock, pack};
@@ -94,7 +94,7 @@ impl InFlight {
         lock(&self.0).contains_key(&id)
     }
 
-    pub fn complete(&self, id: u64, outcomes: impl IntoIterator<Item = Outcome>) {
+    pub fn complete(&self, id: u64, outcomes: impl IntoIterator<Item = OperationOutcome>) {
         let requests = self.take(id).into_iter();
         requests.zip(outcomes).for_each(|(request, outcome)| request.promise.fulfill(outcome));
     }
@@ -370,7 +370,7 @@ impl Sender {
         };
         let why = format!("the command may or may not be applied: {cause}");
         for request in requests {
-            request.promise.fulfill(Outcome::Failed(Failure::Unknown, why.clone()));
+            request.promise.fulfill(OperationOutcome::Failed(Failure::Unknown, why.clone()));
         }
     }
 
@@ -400,7 +400,7 @@ impl Sender {
         let (refused, kept) = self.queue.drain(..).partition::<VecDeque<_>, _>(is_affected);
         self.queue = kept;
         for request in refused {
-            request.promise.fulfill(Outcome::Failed(failure, why.clone()));
+            request.promise.fulfill(OperationOutcome::Failed(failure, why.clone()));
         }
     }
 

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::calls::{self, Call, Kind, MAX_CALL, Request, Sender};
 use crate::machine::{Machine, Shared};
 use crate::objects::{Operation, duration, outcome};
-use crate::pending::{Failure, Outcome, Owner, Pending, Promise, Stopped};
+use crate::pending::{Failure, OperationOutcome, Owner, Pending, Promise, Stopped};
 use crate::values::{self, NEW_TYPES, has_new_types};
 use crate::{lock, logs};
 
@@ -108,12 +108,12 @@ struct State {
 
 impl State {
     /// Runs the node until it is stopped or fails.
-    async fn run(&self, builder: Builder<Untyped>, started: Promise) -> Outcome {
+    async fn run(&self, builder: Builder<Untyped>, started: Promise) -> OperationOutcome {
         let handle = match builder.start().await {
             Ok(handle) => handle,
             Err(error) => {
-                started.fulfill(Outcome::Failed(Failure::Other, error.to_string()));
-                return Outcome::of(&());
+                started.fulfill(OperationOutcome::Failed(Failure::Other, error.to_string()));
+                return OperationOutcome::of(&());
             }
         };
         // Use direct reads: a transaction's function cannot await, so waiting for the node would
@@ -127,14 +127,14 @@ impl State {
                 .map(|kind| Sender::spawn(kind, handle.clone(), &self.shared)),
             handle: handle.clone(),
         });
-        started.fulfill(Outcome::of(&()));
+        started.fulfill(OperationOutcome::of(&()));
         let ended = tokio::select! {
             ended = handle.ended() => ended,
             () = self.stop.notified() => handle.shutdown().await,
         };
         match ended {
-            Ok(()) => Outcome::of(&()),
-            failed => Outcome::Failed(Failure::Stopped, calls::stop_cause(failed)),
+            Ok(()) => OperationOutcome::of(&()),
+            failed => OperationOutcome::Failed(Failure::Stopped, calls::stop_cause(failed)),
         }
     }
 }
@@ -227,7 +227,7 @@ impl Node {
             if let Ok(mut hold) = receiver.await {
                 hold.renew_until_lost().await;
             }
-            Outcome::of(&())
+            OperationOutcome::of(&())
         })?;
         let acquisition = self.operate_with(true, async move {
             let timeout = timeout.map_or(Duration::MAX, duration);
@@ -252,15 +252,19 @@ impl Node {
         Ok(self.spawn(false, async move {
             let timeout = timeout.map_or(Duration::MAX, duration);
             match tokio::time::timeout(timeout, handle.ready()).await {
-                Ok(Ok(())) => Outcome::of(&()),
+                Ok(Ok(())) => OperationOutcome::of(&()),
                 Ok(Err(refusal)) if handle.why_not_ready() == Some(refusal.to_string()) => {
-                    Outcome::Failed(Failure::Other, refusal.to_string())
+                    OperationOutcome::Failed(Failure::Other, refusal.to_string())
                 }
-                Ok(Err(_)) => {
-                    Outcome::Failed(Failure::Stopped, calls::stop_cause(handle.ended().await))
-                }
-                Err(_) => handle.why_not_ready().map_or(Outcome::of(&()), |why| {
-                    Outcome::Failed(Failure::Unavailable, format!("the node is not ready: {why}"))
+                Ok(Err(_)) => OperationOutcome::Failed(
+                    Failure::Stopped,
+                    calls::stop_cause(handle.ended().await),
+                ),
+                Err(_) => handle.why_not_ready().map_or(OperationOutcome::of(&()), |why| {
+                    OperationOutcome::Failed(
+                        Failure::Unavailable,
+                        format!("the node is not ready: {why}"),
+                    )
                 }),
             }
         }))
@@ -349,17 +353,17 @@ impl Node {
     pub fn operate_with(
         &self,
         writes: bool,
-        operation: impl Future<Output = Outcome> + Send + 'static,
+        operation: impl Future<Output = OperationOutcome> + Send + 'static,
     ) -> PyResult<Pending> {
         let handle = self.handle()?.clone();
         Ok(self.spawn(writes, async move {
             match operation.await {
                 // The batteries do not distinguish a stopped node from an unavailable cluster.
-                Outcome::Failed(Failure::Unavailable, _)
+                OperationOutcome::Failed(Failure::Unavailable, _)
                     if let Ok(ended) =
                         tokio::time::timeout(Duration::ZERO, handle.ended()).await =>
                 {
-                    Outcome::Failed(Failure::Stopped, calls::stop_cause(ended))
+                    OperationOutcome::Failed(Failure::Stopped, calls::stop_cause(ended))
                 }
                 outcome => outcome,
             }
@@ -404,8 +408,8 @@ impl Node {
         let result = operation(self.handle()?.clone());
         Ok(self.spawn(false, async move {
             match result.await {
-                Ok(value) => Outcome::of(&value),
-                Err(error) => Outcome::Failed(Failure::Other, error.to_string()),
+                Ok(value) => OperationOutcome::of(&value),
+                Err(error) => OperationOutcome::Failed(Failure::Other, error.to_string()),
             }
         }))
     }
@@ -413,7 +417,7 @@ impl Node {
     fn spawn(
         &self,
         writes: bool,
-        operation: impl Future<Output = Outcome> + Send + 'static,
+        operation: impl Future<Output = OperationOutcome> + Send + 'static,
     ) -> Pending {
         let (mut promise, mut pending) = Promise::new();
         if let Some(runtime) = &*lock(&self.runtime) {

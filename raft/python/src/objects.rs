@@ -8,7 +8,7 @@ use raft::batteries::{Batteries, Error, Lock, Map, Queue, Receipt, Token};
 use serde::{Deserialize, Serialize};
 
 use crate::pack;
-use crate::pending::{Failure, Outcome};
+use crate::pending::{Failure, OperationOutcome};
 
 /// An operation as `_objects.py` encodes it: a dict from its name to the list of its arguments.
 /// Times are in seconds, and a timeout of `None` has no limit.
@@ -66,7 +66,7 @@ impl Operation {
         }
     }
 
-    pub async fn run(self, batteries: &Batteries, name: &str) -> Outcome {
+    pub async fn run(self, batteries: &Batteries, name: &str) -> OperationOutcome {
         use Operation::*;
         let map = || batteries.map::<String, Bytes>(name);
         let queue = || -> Queue<Bytes> { batteries.queue(name) };
@@ -101,7 +101,7 @@ impl Operation {
             }
             QueueAcknowledge([receipt]) => match rmp_serde::from_slice::<Receipt>(&receipt) {
                 Ok(receipt) => outcome(queue().acknowledge(receipt).await),
-                Err(error) => Outcome::Failed(Failure::Value, error.to_string()),
+                Err(error) => OperationOutcome::Failed(Failure::Value, error.to_string()),
             },
             QueueSize([]) => outcome(queue().len().await),
             LockAcquire(lease, timeout) => {
@@ -148,10 +148,10 @@ async fn acquire(
     }
 }
 
-pub fn outcome(result: Result<impl Serialize, Error>) -> Outcome {
+pub fn outcome(result: Result<impl Serialize, Error>) -> OperationOutcome {
     match result.map_err(failure) {
-        Ok(value) => Outcome::of(&value),
-        Err((failure, why)) => Outcome::Failed(failure, why),
+        Ok(value) => OperationOutcome::of(&value),
+        Err((failure, why)) => OperationOutcome::Failed(failure, why),
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{lock, pack};
 pyo3::import_exception!(raft_library._errors, Stopped);
 
 /// How an operation has ended.
-pub enum Outcome {
+pub enum OperationOutcome {
     /// An encoded value.
     Value(Bytes),
     /// The exception of a replicated method, and the lines that describe it.
@@ -71,20 +71,20 @@ impl Failure {
     }
 }
 
-impl Outcome {
-    pub fn of(value: &impl serde::Serialize) -> Outcome {
-        Outcome::Value(pack(value).into())
+impl OperationOutcome {
+    pub fn of(value: &impl serde::Serialize) -> OperationOutcome {
+        OperationOutcome::Value(pack(value).into())
     }
 
-    pub fn stopped() -> Outcome {
-        Outcome::Failed(Failure::Stopped, "the node has stopped".to_owned())
+    pub fn stopped() -> OperationOutcome {
+        OperationOutcome::Failed(Failure::Stopped, "the node has stopped".to_owned())
     }
 }
 
 pub struct Slot {
     /// The name of the replicated method, if one is called.
     method: Option<Arc<str>>,
-    outcome: OnceLock<Outcome>,
+    outcome: OnceLock<OperationOutcome>,
     /// The waiting event loops, each with the ticket by which it identifies this slot.
     subscribers: Mutex<Vec<(Py<Inbox>, u64)>>,
     is_set: Condvar,
@@ -96,12 +96,15 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let (class, message) = match self.outcome.get() {
             _ if *self.is_read.get_mut() => return,
-            Some(Outcome::Raised(_, text) | Outcome::Failed(Failure::RaisedAtLeader, text)) => {
+            Some(
+                OperationOutcome::Raised(_, text)
+                | OperationOutcome::Failed(Failure::RaisedAtLeader, text),
+            ) => {
                 let mut lines = text.splitn(3, '\n').skip(1);
                 (lines.next().unwrap_or_default(), lines.next().unwrap_or_default())
             }
-            Some(Outcome::Failed(failure, why)) => (failure.name(), why.as_str()),
-            Some(Outcome::Value(_) | Outcome::Late(_)) | None => return,
+            Some(OperationOutcome::Failed(failure, why)) => (failure.name(), why.as_str()),
+            Some(OperationOutcome::Value(_) | OperationOutcome::Late(_)) | None => return,
         };
         let call = self.method.as_ref().map_or("call".to_owned(), |method| format!("{method}()"));
         log::error!(
@@ -116,7 +119,7 @@ impl Slot {
         Arc::new(Slot { method, outcome, subscribers, is_set, is_read })
     }
 
-    fn set(&self, outcome: Outcome) {
+    fn set(&self, outcome: OperationOutcome) {
         if self.outcome.set(outcome).is_ok() {
             let subscribers = mem::take(&mut *lock(&self.subscribers));
             self.is_set.notify_all();
@@ -143,7 +146,7 @@ impl Promise {
         (Promise { slot: Arc::clone(&slot), may_have_effect: false }, Pending::new(slot))
     }
 
-    pub fn fulfill(self, outcome: Outcome) {
+    pub fn fulfill(self, outcome: OperationOutcome) {
         self.slot.set(outcome);
     }
 
@@ -151,7 +154,7 @@ impl Promise {
     pub fn postpone(&mut self) {
         let later = Slot::new(self.slot.method.clone());
         let current = mem::replace(&mut self.slot, later);
-        current.set(Outcome::Late(Arc::clone(&self.slot)));
+        current.set(OperationOutcome::Late(Arc::clone(&self.slot)));
     }
 }
 
@@ -160,8 +163,8 @@ impl Drop for Promise {
         if self.slot.outcome.get().is_none() {
             let why = "the node has stopped, and the call may or may not take effect";
             self.slot.set(match self.may_have_effect {
-                true => Outcome::Failed(Failure::Unknown, why.to_owned()),
-                false => Outcome::stopped(),
+                true => OperationOutcome::Failed(Failure::Unknown, why.to_owned()),
+                false => OperationOutcome::stopped(),
             });
         }
     }
@@ -231,14 +234,14 @@ impl Pending {
         let Some(outcome) = self.slot.outcome.get() else { return Ok(None) };
         self.slot.is_read.store(true, Ordering::Relaxed);
         Ok(Some(match outcome {
-            Outcome::Value(bytes) => ("value", PyBytes::new(py, bytes).into_py_any(py)?),
-            Outcome::Raised(exception, _) => ("raised", exception.clone_ref(py)),
-            Outcome::Late(slot) => {
+            OperationOutcome::Value(bytes) => ("value", PyBytes::new(py, bytes).into_py_any(py)?),
+            OperationOutcome::Raised(exception, _) => ("raised", exception.clone_ref(py)),
+            OperationOutcome::Late(slot) => {
                 slot.is_read.store(true, Ordering::Relaxed);
                 let later = Pending { slot: Arc::clone(slot), owner: self.owner, task: None };
                 ("late", later.into_py_any(py)?)
             }
-            Outcome::Failed(failure, why) => (failure.name(), why.into_py_any(py)?),
+            OperationOutcome::Failed(failure, why) => (failure.name(), why.into_py_any(py)?),
         }))
     }
 

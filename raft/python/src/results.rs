@@ -6,7 +6,7 @@ use bytes::Bytes;
 use pyo3::prelude::*;
 use raft::untyped::{Agreement, FieldHashes, FieldPath};
 
-use crate::pending::{Failure, Outcome};
+use crate::pending::{Failure, OperationOutcome};
 use crate::values::hashes;
 
 /// The prefix of an exception in a reply, from level 14 on. The class's module, its name and the
@@ -38,10 +38,10 @@ impl Computed {
         }
     }
 
-    pub fn into_outcome(self) -> Outcome {
+    pub fn into_outcome(self) -> OperationOutcome {
         match self {
-            Computed::Value(bytes) => Outcome::Value(bytes),
-            Computed::Raised(exception, text) => Outcome::Raised(exception, text),
+            Computed::Value(bytes) => OperationOutcome::Value(bytes),
+            Computed::Raised(exception, text) => OperationOutcome::Raised(exception, text),
             Computed::Refused(why) => refusal(&why),
         }
     }
@@ -51,9 +51,9 @@ fn class_of(description: &str) -> &str {
     description.lines().nth(1).unwrap_or_default()
 }
 
-fn refusal(why: &[u8]) -> Outcome {
+fn refusal(why: &[u8]) -> OperationOutcome {
     let why = String::from_utf8_lossy(why);
-    Outcome::Failed(Failure::Unavailable, format!("the call has had no effect: {why}"))
+    OperationOutcome::Failed(Failure::Unavailable, format!("the call has had no effect: {why}"))
 }
 
 /// Returns the reply to a batch. Older versions expect exceptions to be left out.
@@ -81,25 +81,29 @@ pub fn is_exception(result: &Bytes) -> bool {
 /// Chooses the caller's outcome from the leader's result and the local replica's. If there is no
 /// result from the leader, the local one must have been verified. `prefers_own` says that the
 /// leader's types may lack fields.
-pub fn choose(leaders: Option<Bytes>, own: Option<Computed>, prefers_own: bool) -> Outcome {
+pub fn choose(
+    leaders: Option<Bytes>,
+    own: Option<Computed>,
+    prefers_own: bool,
+) -> OperationOutcome {
     let Some(leaders) = leaders else {
         let why = "the command was applied, but this node has stopped or received a snapshot \
                    before it learned the result or the exception";
-        let lost = || Outcome::Failed(Failure::ResultLost, why.to_owned());
+        let lost = || OperationOutcome::Failed(Failure::ResultLost, why.to_owned());
         return own.map_or_else(lost, Computed::into_outcome);
     };
     match (leaders.strip_prefix(RAISED).map(String::from_utf8_lossy), own) {
         (Some(theirs), Some(Computed::Raised(own, text)))
             if class_of(&theirs) == class_of(&text) =>
         {
-            Outcome::Raised(own, text)
+            OperationOutcome::Raised(own, text)
         }
-        (Some(theirs), _) => Outcome::Failed(Failure::RaisedAtLeader, theirs.into_owned()),
+        (Some(theirs), _) => OperationOutcome::Failed(Failure::RaisedAtLeader, theirs.into_owned()),
         _ if let Some(why) = leaders.strip_prefix(REFUSED) => refusal(why),
         (None, Some(Computed::Value(own))) if prefers_own && extends(&own, &leaders) => {
-            Outcome::Value(own)
+            OperationOutcome::Value(own)
         }
-        (None, _) => Outcome::Value(leaders),
+        (None, _) => OperationOutcome::Value(leaders),
     }
 }
 

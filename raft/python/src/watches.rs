@@ -10,12 +10,12 @@ use tokio::sync::Mutex;
 
 use crate::node::Node;
 use crate::objects::outcome;
-use crate::pending::{Outcome, Pending};
+use crate::pending::{OperationOutcome, Pending};
 
 /// Maximum number of changes that Python gets at once.
 const MAX_CHANGES: usize = 256;
 
-enum Source {
+enum WatchSource {
     Dict(batteries::Watch<String, Bytes>),
     Everything(Events<Untyped>),
 }
@@ -23,11 +23,11 @@ enum Source {
 /// The key and the value of a change. A deletion lacks the value, and a reset both.
 type Row = (Option<String>, Option<Bytes>);
 
-impl Source {
+impl WatchSource {
     async fn next(&mut self) -> Option<Result<Row, batteries::Error>> {
         match self {
-            Source::Everything(events) => events.next().await.map(|_| Ok((None, None))),
-            Source::Dict(watch) => Some(watch.next().await?.map(|change| match change {
+            WatchSource::Everything(events) => events.next().await.map(|_| Ok((None, None))),
+            WatchSource::Dict(watch) => Some(watch.next().await?.map(|change| match change {
                 Change::Inserted(key, value) => (Some(key), Some(value)),
                 Change::Removed(key) => (Some(key), None),
                 Change::Reset => (None, None),
@@ -40,7 +40,7 @@ impl Source {
 #[pyclass(frozen)]
 pub struct Subscription {
     node: Py<Node>,
-    source: Arc<Mutex<Source>>,
+    source: Arc<Mutex<WatchSource>>,
 }
 
 #[pymethods]
@@ -48,8 +48,8 @@ impl Subscription {
     #[new]
     fn new(node: Py<Node>, name: Option<&str>) -> PyResult<Subscription> {
         let source = match name {
-            Some(name) => Source::Dict(node.get().batteries()?.map(name).watch()),
-            None => Source::Everything(node.get().handle()?.events()),
+            Some(name) => WatchSource::Dict(node.get().batteries()?.map(name).watch()),
+            None => WatchSource::Everything(node.get().handle()?.events()),
         };
         Ok(Subscription { node, source: Arc::new(Mutex::new(source)) })
     }
@@ -59,7 +59,7 @@ impl Subscription {
         let source = Arc::clone(&self.source);
         self.node.get().operate_with(false, async move {
             let mut source = source.lock().await;
-            let Some(first) = source.next().await else { return Outcome::stopped() };
+            let Some(first) = source.next().await else { return OperationOutcome::stopped() };
             let mut rows = vec![first];
             while rows.len() < MAX_CHANGES {
                 tokio::select! {

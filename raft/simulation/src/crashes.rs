@@ -7,7 +7,7 @@ use servers::transport::Lane;
 use crate::checks::Violation;
 use crate::coverage::Mark;
 use crate::node::StartResult;
-use crate::offline_damage::Verdict;
+use crate::offline_damage::DamageVerdict;
 use crate::settings::{DAMAGES, Kind, pick};
 use crate::workload::Workload;
 use crate::world::{Event, World};
@@ -154,7 +154,7 @@ impl<W: Workload> World<W> {
         if let Some(verdict) = self.nodes[node].try_damage(&self.cluster, kind, random)? {
             self.report.faults.add(kind);
             self.report.damaged.add(verdict);
-            if verdict == Verdict::Refused {
+            if verdict == DamageVerdict::Refused {
                 self.report.coverage.add(Mark::DamageRefused);
             }
         }

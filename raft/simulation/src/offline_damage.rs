@@ -21,7 +21,7 @@ use crate::write_history::WriteHistory;
 
 named! {
     /// Result of a start on a damaged disk.
-    Verdict {
+    DamageVerdict {
         /// The start refused the disk, and changed nothing.
         Refused = "refused",
         /// The start found all that was durable.
@@ -52,7 +52,11 @@ impl DamageTrial<'_> {
     /// # Errors
     /// If something is missing that the disk still proves, or something is there that was never
     /// written.
-    pub fn run(&self, kind: Kind, random: &mut SplitMix64) -> Result<Option<Verdict>, Violation> {
+    pub fn run(
+        &self,
+        kind: Kind,
+        random: &mut SplitMix64,
+    ) -> Result<Option<DamageVerdict>, Violation> {
         let disk = self.disk.fork();
         if random.random_bool(0.5) {
             disk.crash(|| if random.random_bool(0.5) { Fate::Kept } else { Fate::Lost });
@@ -65,12 +69,12 @@ impl DamageTrial<'_> {
             Ok(opened) => opened,
             Err(OpenError::Damaged(damage)) if !damage.file.is_empty() => {
                 return match disk.contents() == before {
-                    true => Ok(Some(Verdict::Refused)),
+                    true => Ok(Some(DamageVerdict::Refused)),
                     false => fail("it was refused, and changed".to_string()),
                 };
             }
             Err(OpenError::Empty { .. }) if !before.contains_key(SUPERBLOCK) => {
-                return Ok(Some(Verdict::Refused));
+                return Ok(Some(DamageVerdict::Refused));
             }
             Err(error) => return fail(error.to_string()),
         };
@@ -103,7 +107,7 @@ impl DamageTrial<'_> {
             }
         }
         let is_cut = held < self.write_history.synced_batches();
-        Ok(Some(if is_cut { Verdict::TailCut } else { Verdict::Survived }))
+        Ok(Some(if is_cut { DamageVerdict::TailCut } else { DamageVerdict::Survived }))
     }
 
     /// Whether only one slot of the superblock holds the newest incarnation.

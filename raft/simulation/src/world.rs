@@ -25,7 +25,7 @@ use crate::logged_membership::LoggedMemberships;
 use crate::network::{LinkId, Network};
 use crate::node::{Cluster, Node};
 use crate::observe::Observations;
-use crate::offline_damage::Verdict;
+use crate::offline_damage::DamageVerdict;
 use crate::overload::AbandonedBatches;
 use crate::profiles::Scenario;
 use crate::scenarios::LATE_START;
@@ -107,7 +107,7 @@ pub struct Report {
     /// Faults that happened, by kind.
     pub faults: Tally<Kind>,
     /// Results of starts on damaged disks.
-    pub damaged: Tally<Verdict>,
+    pub damaged: Tally<DamageVerdict>,
     /// Situations that came up.
     pub coverage: Coverage,
     /// Result of the workload's own checks.

@@ -18,9 +18,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use linearizability::kv::{self, Bytes, Checked, Command, Operation};
-use linearizability::{Event, Verdict};
+use linearizability::{Event, Linearizability};
 
-pub use connection::{Connection, Outcome};
+pub use connection::{CommandOutcome, Connection};
 pub use session::Session;
 
 /// The operations of all clients on a cluster that had no keys at first.
@@ -75,8 +75,12 @@ pub struct CheckResult {
 impl History {
     /// Creates an empty history.
     pub fn new() -> Arc<History> {
-        let nothing =
-            Checked { verdict: Verdict::Linearizable, operations: 0, keys: 0, components: 0 };
+        let nothing = Checked {
+            verdict: Linearizability::Linearizable,
+            operations: 0,
+            keys: 0,
+            components: 0,
+        };
         Arc::new(History {
             start: Instant::now(),
             processes: AtomicU64::new(1),
@@ -134,7 +138,7 @@ impl History {
         let mut checked_before = lock_ignoring_poison(&self.checked_before);
         let Some(events) = self.take(prefix) else { return };
         let checked = kv::check(&events);
-        if checked.verdict != Verdict::Linearizable {
+        if checked.verdict != Linearizability::Linearizable {
             self.kept().unexplained.extend(events);
         }
         *checked_before = both(&checked_before, checked);
@@ -250,10 +254,12 @@ fn checkable(kept: &Kept) -> (Vec<Event<Operation>>, usize) {
 /// Combines the results for two sets of keys.
 fn both(one: &Checked, other: Checked) -> Checked {
     let verdict = match (&one.verdict, other.verdict) {
-        (Verdict::NotLinearizable(why), _) => Verdict::NotLinearizable(why.clone()),
-        (_, Verdict::NotLinearizable(why)) => Verdict::NotLinearizable(why),
-        (Verdict::Linearizable, Verdict::Linearizable) => Verdict::Linearizable,
-        _ => Verdict::Unknown,
+        (Linearizability::NotLinearizable(why), _) => Linearizability::NotLinearizable(why.clone()),
+        (_, Linearizability::NotLinearizable(why)) => Linearizability::NotLinearizable(why),
+        (Linearizability::Linearizable, Linearizability::Linearizable) => {
+            Linearizability::Linearizable
+        }
+        _ => Linearizability::Unknown,
     };
     Checked {
         verdict,
@@ -275,7 +281,7 @@ fn may_matter(event: &Event<Operation>) -> bool {
 impl CheckResult {
     /// Returns whether a single copy of the data could have given all replies.
     pub fn is_linearizable(&self) -> bool {
-        self.checked.verdict == Verdict::Linearizable
+        self.checked.verdict == Linearizability::Linearizable
     }
 }
 

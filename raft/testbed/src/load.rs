@@ -23,7 +23,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::cluster::Cluster;
-use crate::history::{Connection, History, Outcome, Session, lock_ignoring_poison};
+use crate::history::{CommandOutcome, Connection, History, Session, lock_ignoring_poison};
 
 pub use commands::{Keys, Mix};
 
@@ -290,14 +290,14 @@ impl LoadState {
 
     /// Ends an operation. It leaves those under way and joins those acknowledged under one lock:
     /// in between, the goal would seem to have room for another.
-    fn count(&self, command: &Command, outcome: &Outcome) {
+    fn count(&self, command: &Command, outcome: &CommandOutcome) {
         let mut tally = self.tally();
         tally.under_way -= 1;
         match outcome {
-            Outcome::Answered(Reply::Error(text))
-            | Outcome::Refused(text)
-            | Outcome::Unknown(text) => tally.count(word(text)),
-            Outcome::Answered(_) => {
+            CommandOutcome::Answered(Reply::Error(text))
+            | CommandOutcome::Refused(text)
+            | CommandOutcome::Unknown(text) => tally.count(word(text)),
+            CommandOutcome::Answered(_) => {
                 tally.count("ok");
                 if command.is_write() {
                     tally.acknowledge();
@@ -349,7 +349,7 @@ impl LoadState {
                     .pipeline(&reads)
                     .0
                     .iter()
-                    .all(Outcome::is_answer)
+                    .all(CommandOutcome::is_answer)
             {
                 return;
             }
@@ -461,7 +461,7 @@ impl Worker<'_> {
             for (command, outcome) in commands.iter().zip(&outcomes) {
                 self.shared.count(command, outcome);
             }
-            let content = outcomes.iter().all(Outcome::is_answer);
+            let content = outcomes.iter().all(CommandOutcome::is_answer);
             if result.is_ok() && content && self.random.random_range(0..STAY) > 0 {
                 self.connection = Some(connection);
             } else {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use client::Reply;
 use linearizability::kv::Command;
-use testbed::history::{History, Outcome, Session};
+use testbed::history::{CommandOutcome, History, Session};
 
 use super::counts::{out_of_bounds, read};
 use super::{Run, Workload};
@@ -95,15 +95,15 @@ fn run_session(worker: &Worker, addresses: &[String], count: &Mutex<Count>) -> R
         locked(&worker.shared.latencies).push(start.elapsed());
         let mut count = locked(count);
         match outcome {
-            Outcome::Answered(Reply::Integer(value)) => {
+            CommandOutcome::Answered(Reply::Integer(value)) => {
                 count.check(count.acknowledged + 1, value, "INCR")?;
                 *count = Count { acknowledged: value, uncertain: 0 };
                 worker.count();
             }
-            Outcome::Answered(other) => bail!("INCR was answered with {other:?}"),
-            Outcome::Refused(_) => count.uncertain -= 1,
+            CommandOutcome::Answered(other) => bail!("INCR was answered with {other:?}"),
+            CommandOutcome::Refused(_) => count.uncertain -= 1,
             // The run ends, or the session has expired: wrong clocks make an outage seem long.
-            Outcome::Unknown(_) => return Ok(()),
+            CommandOutcome::Unknown(_) => return Ok(()),
         }
     }
     let events = session.end();

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use linearizability::Verdict;
+use linearizability::Linearizability;
 use linearizability::kv::Command;
 use testbed::history::Connection;
 use testbed::load::{self, Keys, Load, Mix};
@@ -79,7 +79,7 @@ impl Workload for Recorder {
         run.report.acknowledged = load.acknowledged;
         let acknowledged = load.outcomes.get("ok").copied().unwrap_or(0);
         let failures = failures(&checked.verdict, acknowledged, load.time);
-        if checked.verdict == Verdict::Linearizable {
+        if checked.verdict == Linearizability::Linearizable {
             println!("verdict   linearizable");
         }
         run.report.failures.extend(failures);
@@ -90,11 +90,11 @@ impl Workload for Recorder {
 
 /// Returns a sentence if the history is not linearizable or could not be checked, and one if too
 /// few operations were acknowledged in this time.
-pub fn failures(verdict: &Verdict, acknowledged: u64, time: Duration) -> Vec<String> {
+pub fn failures(verdict: &Linearizability, acknowledged: u64, time: Duration) -> Vec<String> {
     let mut failures = match verdict {
-        Verdict::Linearizable => Vec::new(),
-        Verdict::NotLinearizable(why) => vec![format!("not linearizable: {why}")],
-        Verdict::Unknown => vec!["the history is too large to check".into()],
+        Linearizability::Linearizable => Vec::new(),
+        Linearizability::NotLinearizable(why) => vec![format!("not linearizable: {why}")],
+        Linearizability::Unknown => vec!["the history is too large to check".into()],
     };
     let rate = acknowledged as f64 / time.as_secs_f64();
     if rate < MIN_RATE {

@@ -8,7 +8,7 @@ use states::{HardState, Write, WriteId};
 
 use super::*;
 use simulation::disk::{Extent, Room, SimulatedDisk};
-use simulation::offline_damage::{DamageTrial, Verdict};
+use simulation::offline_damage::{DamageTrial, DamageVerdict};
 use simulation::settings::{DAMAGES, Kind};
 use simulation::write_history::WriteHistory;
 
@@ -66,7 +66,7 @@ fn long(index: u64) -> Entry {
 }
 
 impl Grown {
-    fn trial(&self, kind: Kind, seed: u64) -> Result<Verdict, Violation> {
+    fn trial(&self, kind: Kind, seed: u64) -> Result<DamageVerdict, Violation> {
         let (disk, ledger, newest) = (&self.disk, &self.ledger, self.incarnation);
         let trial = DamageTrial {
             disk,

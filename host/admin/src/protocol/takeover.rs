@@ -41,7 +41,7 @@ pub struct State {
     pub(crate) last: (u64, u64),
     /// The time of that entry, in microseconds since 1970.
     pub written_us: u64,
-    /// Nothing is known against its data.
+    /// No check has found its data corrupt.
     pub(crate) intact: bool,
     /// It has stopped, and all of its log is durable.
     pub(crate) settled: bool,

@@ -48,7 +48,7 @@ impl Waiters {
 
     /// Returns whether a removal could take data that is due to a waiter. Sleeping stream readers
     /// do not count, since the store itself serves them.
-    pub fn is_contested(&self, key: &Key, before: Time) -> bool {
+    pub fn has_waiter_with_claim(&self, key: &Key, before: Time) -> bool {
         let is_open = |line: &WaitQueueKey| {
             line.1 != WaitCondition::Entry
                 || self.stale_lines.contains(line)

@@ -47,7 +47,7 @@ pub enum Step {
 }
 
 /// The result of a comparison step. The error describes the difference.
-pub type Verdict<T = Step> = Result<T, String>;
+pub type StepResult<T = Step> = Result<T, String>;
 
 /// The replies of both servers to one step.
 pub type Replies<'a> = [&'a [Reply]; 2];
@@ -114,7 +114,7 @@ impl CompareRules {
     }
 
     /// Fails unless both servers have the same value. `what` names the value in the error.
-    pub fn require_equal<T: PartialEq + Display>(&self, what: &str, both: [T; 2]) -> Verdict<T> {
+    pub fn require_equal<T: PartialEq + Display>(&self, what: &str, both: [T; 2]) -> StepResult<T> {
         let ([one, other], [first, second]) = (both, &self.addresses);
         match one == other {
             true => Ok(one),
@@ -132,7 +132,7 @@ impl CompareRules {
         &self,
         what: impl FnOnce() -> String,
         both: [i64; 2],
-    ) -> Verdict<()> {
+    ) -> StepResult<()> {
         let is_near = !self.has_deadlines || both[0].abs_diff(both[1]) <= self.deadline_tolerance();
         if is_near && (both[0] < 0) == (both[1] < 0) {
             return Ok(());
@@ -189,7 +189,7 @@ impl<'a> KeyCheck<'a> {
     }
 
     /// Compares the replies to the requests of [`add_requests`](KeyCheck::add_requests).
-    pub fn compare_replies(&mut self, rules: &CompareRules, replies: Replies) -> Verdict {
+    pub fn compare_replies(&mut self, rules: &CompareRules, replies: Replies) -> StepResult {
         match &mut self.stage {
             CheckStage::Outline => self.compare_outline(rules, replies),
             CheckStage::Text(from) => compare_string_chunk(from, rules, replies),
@@ -201,7 +201,7 @@ impl<'a> KeyCheck<'a> {
     }
 
     /// Stops before the last chunk. Fails unless type, expiry time and length are equal.
-    pub fn stop_early(&self, rules: &CompareRules) -> Verdict<()> {
+    pub fn stop_early(&self, rules: &CompareRules) -> StepResult<()> {
         match &self.stage {
             CheckStage::Members(members) => members.require_equal_lengths(rules),
             _ => Ok(()),
@@ -218,7 +218,7 @@ impl<'a> KeyCheck<'a> {
         count > 1
     }
 
-    fn compare_outline(&mut self, rules: &CompareRules, replies: Replies) -> Verdict {
+    fn compare_outline(&mut self, rules: &CompareRules, replies: Replies) -> StepResult {
         let types = replies.map(|replies| bytes(&replies[0]).escape_ascii().to_string());
         let deadlines = replies.map(|replies| number(&replies[1]).unwrap_or(-1));
         if let Some(side) = types.iter().position(|name| name == "none") {
@@ -246,7 +246,7 @@ impl<'a> KeyCheck<'a> {
         Ok(Step::Next)
     }
 
-    fn compare_length(&mut self, kind: Kind, rules: &CompareRules, replies: Replies) -> Verdict {
+    fn compare_length(&mut self, kind: Kind, rules: &CompareRules, replies: Replies) -> StepResult {
         let of = |at: usize| replies.map(|replies| number(&replies[at]).unwrap_or(0) as usize);
         let (lengths, [one, other]) = (of(0), of(1));
         if kind != Kind::Hash {
@@ -283,7 +283,7 @@ fn string_chunk_size(from: usize) -> usize {
     if from == 0 { FIRST_CHUNK_BYTES } else { CHUNK_BYTES }
 }
 
-fn compare_string_chunk(from: &mut usize, rules: &CompareRules, replies: Replies) -> Verdict {
+fn compare_string_chunk(from: &mut usize, rules: &CompareRules, replies: Replies) -> StepResult {
     let lengths = replies.map(|replies| replies.get(1).and_then(number).unwrap_or(0));
     rules.require_equal("its length", lengths)?;
     let [one, other] = replies.map(|replies| bytes(&replies[0]));
@@ -309,7 +309,7 @@ fn compare_string_chunk(from: &mut usize, rules: &CompareRules, replies: Replies
     })
 }
 
-fn compare_range(kind: Kind, from: &mut usize, count: usize, replies: Replies) -> Verdict {
+fn compare_range(kind: Kind, from: &mut usize, count: usize, replies: Replies) -> StepResult {
     // Compare scores as numbers, since versions format them differently.
     let score = |text: &Reply| str::from_utf8(bytes(text)).ok()?.parse::<f64>().ok();
     let width = if kind == Kind::SortedSet { 2 } else { 1 };

@@ -9,7 +9,7 @@ use std::slice::ChunksExact;
 use client::Reply;
 use store::link::LATEST_FIELD_DEADLINE;
 
-use super::key_check::{CompareRules, Replies, Step, Verdict};
+use super::key_check::{CompareRules, Replies, Step, StepResult};
 use crate::quoting::quote_word;
 use crate::requests::{Request, bytes, items, number, request};
 
@@ -68,7 +68,7 @@ impl MemberCheck {
         }
     }
 
-    pub fn compare_replies(&mut self, rules: &CompareRules, replies: Replies) -> Verdict {
+    pub fn compare_replies(&mut self, rules: &CompareRules, replies: Replies) -> StepResult {
         let (part, is_looked_up) = match self.part.take() {
             Some(part) => (part, true),
             None => (replies[self.scanned_side][0].clone(), false),
@@ -100,7 +100,7 @@ impl MemberCheck {
 
     /// Fails if the lengths differ, in which case the rest cannot be equal unless fields have
     /// expired.
-    pub fn require_equal_lengths(&self, rules: &CompareRules) -> Verdict<()> {
+    pub fn require_equal_lengths(&self, rules: &CompareRules) -> StepResult<()> {
         rules.require_equal("its length", self.lengths).map(drop)
     }
 
@@ -113,7 +113,7 @@ impl MemberCheck {
             .chunks_exact(1 + usize::from(self.is_hash))
     }
 
-    fn compare(&self, part: &Reply, rules: &CompareRules, replies: Replies) -> Verdict<()> {
+    fn compare(&self, part: &Reply, rules: &CompareRules, replies: Replies) -> StepResult<()> {
         let other = 1 - self.scanned_side;
         for (at, element) in self.elements(part).enumerate() {
             let name = || quote_word(bytes(&element[0]));

@@ -5,7 +5,7 @@
 use client::Reply;
 
 use super::DataOrigin;
-use super::key_check::{CompareRules, Replies, Step, Verdict};
+use super::key_check::{CompareRules, Replies, Step, StepResult};
 use crate::quoting::quote_word;
 use crate::requests::{Request, bytes, field, items, number, request};
 
@@ -45,7 +45,7 @@ impl Stream {
         rules: &CompareRules,
         count: usize,
         replies: Replies,
-    ) -> Verdict {
+    ) -> StepResult {
         let mut step = Step::Next;
         *self = match self {
             Stream::Outline => match compare_stream_outline(rules, replies)? {
@@ -110,7 +110,7 @@ impl Stream {
 }
 
 /// Compares the counters of a stream and of its groups. Returns the names of the groups.
-fn compare_stream_outline(rules: &CompareRules, replies: Replies) -> Verdict<Vec<Vec<u8>>> {
+fn compare_stream_outline(rules: &CompareRules, replies: Replies) -> StepResult<Vec<Vec<u8>>> {
     // A full copy lowers a deleted ID that is above the last ID, which Redis 7.0 allows.
     let counters = &COUNTERS[..2 + usize::from(rules.origin == DataOrigin::Copy)];
     require_equal_fields(rules, replies.map(|replies| &replies[0]), counters, "the stream")?;
@@ -132,7 +132,7 @@ fn require_equal_fields(
     both: [&Reply; 2],
     names: &[&str],
     whose: &str,
-) -> Verdict<()> {
+) -> StepResult<()> {
     let text = |value: &Reply| match number(value) {
         Some(number) => number.to_string(),
         None => bytes(value).escape_ascii().to_string(),
@@ -157,7 +157,7 @@ fn compare_entries(
     both: [&Reply; 2],
     compared: impl Fn([&[Reply]; 2]) -> &'static [usize],
     count: usize,
-) -> Verdict<Option<Vec<u8>>> {
+) -> StepResult<Option<Vec<u8>>> {
     const LAST_ID: &[u8] = b"18446744073709551615-18446744073709551615";
     let [one, other] = both.map(items);
     let id = |entry| items(entry).first().map(bytes).unwrap_or_default();

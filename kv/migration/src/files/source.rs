@@ -71,7 +71,7 @@ impl Read for CountingReader {
 }
 
 /// An open file or pipe.
-pub struct Source {
+pub struct InputFile {
     pub name: String,
     /// Whether it is a file, and not compressed.
     pub is_plain: bool,
@@ -80,8 +80,8 @@ pub struct Source {
     pub content: Box<dyn BufRead>,
 }
 
-impl Source {
-    pub fn open(path: &Path, gauge: &mut ReadProgress) -> Result<Source, Failure> {
+impl InputFile {
+    pub fn open(path: &Path, gauge: &mut ReadProgress) -> Result<InputFile, Failure> {
         let (file, name) = open(path)?;
         gauge.size += file.metadata().map_or(0, |it| if it.is_file() { it.len() } else { 0 });
         let failed = |error| unreadable(&name, &error);
@@ -91,7 +91,7 @@ impl Source {
         if let Some(format) = format {
             (head, content) = peek(decompression::decompressed(format, content)).map_err(failed)?;
         }
-        Ok(Source { name, is_plain: format.is_none() && !is_piped(path), head, content })
+        Ok(InputFile { name, is_plain: format.is_none() && !is_piped(path), head, content })
     }
 }
 

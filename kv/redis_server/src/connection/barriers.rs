@@ -67,7 +67,7 @@ impl<B: Backend> Connection<B> {
             if may_remove_data(row) {
                 conflicts
                     .removed
-                    .extend(stored.keys().filter(|key| hub.is_contested(key, arrived)));
+                    .extend(stored.keys().filter(|key| hub.has_waiter_with_claim(key, arrived)));
             } else if row.grows && row.listed_categories.intersects(STREAM.union(SCRIPTING)) {
                 conflicts
                     .appended

@@ -388,7 +388,7 @@ impl<'a> Call<'a> {
                     verbatim_replication::statement_for(self.row.name, arguments.clone())
                 });
             }
-            store.replicate_remaining_changes();
+            store.send_changes_to_redis_replicas();
             store.request.random_counters.is_writing = was_writing;
             handled
         });

@@ -24,7 +24,7 @@ use crate::protocol::key_uses::{CHANGES, NO_KEYS, READS, keys};
 use crate::protocol::keys::Keys::Declared;
 use crate::protocol::numbers::integer;
 use crate::protocol::reply;
-use crate::scripts::source::Source;
+use crate::scripts::source::ScriptSource;
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Row] = &[
@@ -86,7 +86,7 @@ thread_local! {
 
 /// The script or function that a request asks to run.
 struct Target {
-    source: Source,
+    source: ScriptSource,
     function: Option<String>,
     /// `None` for a script without a header.
     flags: Option<Flags>,
@@ -98,7 +98,7 @@ struct Target {
 type TargetResolver = fn(&mut Access, &mut Arguments) -> Result<Target>;
 
 impl Target {
-    fn script(source: Source, keys: usize) -> Result<Target> {
+    fn script(source: ScriptSource, keys: usize) -> Result<Target> {
         Ok(Target { flags: scripting::script_flags(&source.text)?, source, function: None, keys })
     }
 }
@@ -108,9 +108,9 @@ fn resolve_source(access: &mut Access, arguments: &mut Arguments) -> Result<Targ
     let keys = key_count(integer(arguments.shift())?, arguments)?;
     let source = match access {
         Access::Write(store) => cache_script(store, text, false)?,
-        Access::Read(view) => {
-            view.try_charge(scripting::price_of_compiling(text)).map(|()| Source::new(text))?
-        }
+        Access::Read(view) => view
+            .try_charge(scripting::price_of_compiling(text))
+            .map(|()| ScriptSource::new(text))?,
     };
     Target::script(source, keys)
 }
@@ -200,8 +200,8 @@ fn run(mut access: Access, call: &mut Call, find: TargetResolver, is_full: bool)
 }
 
 /// Adds a script to the cache, if it compiles.
-fn cache_script(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<Source> {
-    let source = Source::new(text);
+fn cache_script(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<ScriptSource> {
+    let source = ScriptSource::new(text);
     if store.state.scripts.cache.get(&source.sha).is_none() {
         scripting::script_flags(text)?;
         store.view().try_charge(scripting::price_of_compiling(text))?;

@@ -27,7 +27,7 @@ impl Store {
     #[inline]
     pub(crate) fn begin_command(&mut self, event: KeyEvent) {
         self.local.notifications.event = event;
-        self.replicate_remaining_changes();
+        self.send_changes_to_redis_replicas();
     }
 
     /// Runs `act`, and reports its changes as `event`.

@@ -186,7 +186,7 @@ impl Store {
 
     /// Sends the full value of each changed key for which no shorter command was sent.
     #[inline]
-    pub(crate) fn replicate_remaining_changes(&mut self) {
+    pub(crate) fn send_changes_to_redis_replicas(&mut self) {
         if !self.local.effects.changed.is_empty() {
             self.send_changed_keys();
         }
@@ -217,7 +217,7 @@ impl Store {
 
     #[cold]
     fn flush_effects(&mut self) {
-        self.replicate_remaining_changes();
+        self.send_changes_to_redis_replicas();
         self.write_to_replicas(|writer, store| {
             if store.state.link.status.is_partial {
                 writer.close(CloseReason::Loading);

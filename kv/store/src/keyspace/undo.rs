@@ -54,7 +54,7 @@ impl Store {
 
     fn open_journal(&mut self) -> Savepoint {
         self.request.journal.is_open = true;
-        self.replicate_remaining_changes();
+        self.send_changes_to_redis_replicas();
         let writers = self.local.effects.writers.iter().map(ReplicaWriter::position).collect();
         Savepoint { events: self.local.events.position(), writers }
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use scripting::Sha;
 
 use crate::protocol::arguments::{self, Arguments};
-use crate::scripts::source::Source;
+use crate::scripts::source::ScriptSource;
 
 /// Marks a chunk of a snapshot with one script.
 pub const MARK: &[u8] = b"script";
@@ -24,21 +24,21 @@ type Rank = (bool, u64);
 
 #[derive(Debug, Default)]
 pub struct Cache {
-    scripts: BTreeMap<Sha, (Rank, Source)>,
+    scripts: BTreeMap<Sha, (Rank, ScriptSource)>,
     ranked: BTreeSet<(Rank, Sha)>,
     size: usize,
 }
 
-fn size(source: &Source) -> usize {
+fn size(source: &ScriptSource) -> usize {
     source.text.len().max(MIN_SIZE)
 }
 
 impl Cache {
-    pub fn get(&self, sha: &Sha) -> Option<&Source> {
+    pub fn get(&self, sha: &Sha) -> Option<&ScriptSource> {
         self.scripts.get(sha).map(|(_, source)| source)
     }
 
-    pub fn insert(&mut self, source: Source, is_loaded: bool, revision: u64) {
+    pub fn insert(&mut self, source: ScriptSource, is_loaded: bool, revision: u64) {
         let was_loaded = self.remove(source.sha).is_some_and(|(was_loaded, _)| was_loaded);
         self.size += size(&source);
         while self.size > MAX_SIZE
@@ -73,7 +73,7 @@ impl Cache {
     pub fn read(&mut self, mut parts: Arguments) -> Option<()> {
         let &[is_loaded @ (0 | 1)] = parts.next()? else { return None };
         let revision = u64::from_le_bytes(parts.next()?.try_into().ok()?);
-        self.insert(Source::new(parts.next()?), is_loaded == 1, revision);
+        self.insert(ScriptSource::new(parts.next()?), is_loaded == 1, revision);
         Some(())
     }
 }

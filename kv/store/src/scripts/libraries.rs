@@ -8,7 +8,7 @@ use scripting::{Definition, Definitions, Flags};
 
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::error::{Error, Result};
-use crate::scripts::source::Source;
+use crate::scripts::source::ScriptSource;
 
 /// Marks a chunk of a snapshot with one library.
 pub const MARK: &[u8] = b"library";
@@ -23,14 +23,14 @@ const MIN_SIZE: usize = 32 << 10;
 #[derive(Debug)]
 pub struct Library {
     pub name: String,
-    pub source: Source,
+    pub source: ScriptSource,
     pub functions: Definitions,
     /// The bytes that the library counts towards [`MAX_SIZE`].
     pub size: usize,
 }
 
 impl Library {
-    pub fn new(name: String, source: Source, functions: Definitions) -> Library {
+    pub fn new(name: String, source: ScriptSource, functions: Definitions) -> Library {
         let library = Library { name, source, functions, size: 0 };
         Library { size: library.chunk().len().max(MIN_SIZE), ..library }
     }
@@ -90,7 +90,7 @@ impl Libraries {
 
     /// Restores a chunk, given without its mark; `None` if it is invalid.
     pub fn read(&mut self, mut parts: Arguments) -> Option<()> {
-        let source = Source::new(parts.next()?);
+        let source = ScriptSource::new(parts.next()?);
         let functions = parts.map(read_definition).collect::<Option<_>>()?;
         let name = scripting::library_name(&source.text).ok()?;
         self.insert(Library::new(name, source, functions)).ok()

@@ -6,14 +6,14 @@ use scripting::{Program, Sha};
 
 /// A text with its hash. Clones share the text.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct ScriptSource {
     pub sha: Sha,
     pub text: Arc<[u8]>,
 }
 
-impl Source {
-    pub fn new(text: &[u8]) -> Source {
-        Source { sha: scripting::sha(text), text: text.into() }
+impl ScriptSource {
+    pub fn new(text: &[u8]) -> ScriptSource {
+        ScriptSource { sha: scripting::sha(text), text: text.into() }
     }
 
     pub fn program(&self) -> Program<'_> {

@@ -142,7 +142,7 @@ impl Gauge {
         };
         let mut rest = Arguments::decode(rest)?;
         let mut capacity = Arguments::decode(rest.next()?)?.strip_name(capacity::MARK)?;
-        let (capacity, link) = (Capacity::take(&mut capacity)?, Status::take(&mut rest)?);
+        let (capacity, link) = (Capacity::take(&mut capacity)?, Status::parse(&mut rest)?);
         let after = |mark: &[u8]| rest.clone().skip_while(|word| *word != mark).nth(1);
         let parameters = after(PARAMETERS).and_then(|word| {
             Parameters::take(&mut Arguments::decode(word)?.strip_name(parameters::MARK)?)

@@ -31,7 +31,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Access to the nodes of one cluster, with at most one open connection.
 pub struct ClusterEnvironment {
     /// Discovers the members in the same way as other subcommands, until their addresses are known.
-    finder: Cluster,
+    discovery_client: Cluster,
     given: Vec<String>,
     members: Vec<String>,
     /// The cluster that is archived.
@@ -48,10 +48,10 @@ pub struct ClusterEnvironment {
 }
 
 impl ClusterEnvironment {
-    pub fn new(finder: Cluster) -> ClusterEnvironment {
+    pub fn new(discovery_client: Cluster) -> ClusterEnvironment {
         ClusterEnvironment {
-            given: finder.addresses().to_vec(),
-            finder,
+            given: discovery_client.addresses().to_vec(),
+            discovery_client,
             members: Vec::new(),
             cluster: None,
             replacement: None,
@@ -92,7 +92,7 @@ impl ClusterEnvironment {
     /// Learns the cluster and its members from a listed member, if this host's node has never answered.
     fn find_members(&mut self) {
         if self.members.is_empty()
-            && let Ok(status) = status::ask(&mut self.finder.new_client())
+            && let Ok(status) = status::ask(&mut self.discovery_client.new_client())
         {
             self.cluster = self.cluster.or(report::of(&status).map(|it| it.cluster));
             self.members = addresses_of(status);
@@ -213,7 +213,7 @@ impl Environment for ClusterEnvironment {
         self.find_members();
         if is_due && self.cluster.is_some() {
             // Reread the configured addresses, since all members may have moved.
-            self.add_addresses(self.finder.configured_addresses());
+            self.add_addresses(self.discovery_client.configured_addresses());
         }
         Err(reason)
     }

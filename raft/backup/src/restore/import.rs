@@ -18,7 +18,7 @@ use migration::link::{Error, Link, Status};
 use store::arguments::Arguments;
 use store::dump;
 
-use super::source::{self, Source};
+use super::source::{self, DataSource};
 use crate::formats::content::KeyLocation;
 use crate::output::{with_sentence, with_unchanged_note};
 use crate::ownership;
@@ -81,8 +81,8 @@ pub fn load_all(
     let before = link.status().map_err(Failure::from)?;
     let (source, users) = open(settings)?;
     let (name, is_from_redis) = match &source {
-        Source::Redis(files) => (text::plain(files.name()), true),
-        Source::Raft(state) => (text::plain(&state.name), false),
+        DataSource::Redis(files) => (text::plain(files.name()), true),
+        DataSource::Raft(state) => (text::plain(&state.name), false),
     };
     let begun = begin(&mut link, &before, &name, settings.replace)?;
     let summary = load(&mut link, &begun, source, settings.drops)
@@ -116,7 +116,7 @@ pub fn merge_keys(
     ownership::require_cluster(&cluster, "raft import")?;
     cluster.call(&["PING"]).map_err(|error| error.failure())?;
     let source = source::open(settings.file, settings.until, KeyLocation::InStore)?;
-    if settings.keep_ttl && matches!(source, Source::Redis(_)) {
+    if settings.keep_ttl && matches!(source, DataSource::Redis(_)) {
         let text = "--keep-ttl needs a backup, an archive or a data directory";
         return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }
@@ -132,13 +132,13 @@ pub fn merge_keys(
 }
 
 /// Opens the source, and detects as many errors as possible before the cluster's data is deleted.
-fn open(settings: &Settings) -> Result<(Source, Option<Users>), Failure> {
+fn open(settings: &Settings) -> Result<(DataSource, Option<Users>), Failure> {
     let open = || source::open(settings.file, settings.until, KeyLocation::InStore);
     let source = open()?;
     let users = source::users_of(&source, settings.users, settings.drops)?;
     let is_lasting = settings.file.is_file() || settings.file.is_dir();
     match source {
-        Source::Redis(files)
+        DataSource::Redis(files)
             if settings.replace && is_lasting && !files::is_piped(settings.file) =>
         {
             let mut dry_run_store = DryRunStore::at_level(Level::NEWEST);
@@ -192,14 +192,14 @@ fn begin(link: &mut Link, before: &Status, name: &str, replaces: bool) -> Result
 fn load(
     link: &mut Link,
     begun: &Status,
-    source: Source,
+    source: DataSource,
     drops: &AllowedDrops,
 ) -> anyhow::Result<String> {
     let mut feeder = link.feeder(begun)?;
     let mut put = |database, words: &[&[u8]]| Ok(feeder.push(database, words)?);
     let summary = match source {
-        Source::Redis(files) => read(files, "importing", drops, &mut put)?.to_string(),
-        Source::Raft(state) => {
+        DataSource::Redis(files) => read(files, "importing", drops, &mut put)?.to_string(),
+        DataSource::Raft(state) => {
             let mut progress = Progress::default();
             progress.begin("importing the keys");
             dump::all_requests(&state.content.replicated.0, &mut put)?;

@@ -20,7 +20,7 @@ use crate::storage::place::Place;
 use crate::storage::temporary::spool;
 
 /// An opened source of data.
-pub enum Source {
+pub enum DataSource {
     /// A backup, an archive or a data directory of this program.
     Raft(Box<State>),
     /// The files of Redis or Valkey, which are not read yet.
@@ -29,14 +29,14 @@ pub enum Source {
 
 /// Opens the source at `path`. If a log is replayed, the keys are always loaded into the store,
 /// regardless of `keys`.
-pub fn open(path: &Path, until: Option<Until>, keys: KeyLocation) -> Result<Source, Failure> {
+pub fn open(path: &Path, until: Option<Until>, keys: KeyLocation) -> Result<DataSource, Failure> {
     if let Some(survey) = Survey::find(path).map_err(with_unchanged_note)? {
-        return Ok(Source::Raft(
+        return Ok(DataSource::Raft(
             state_from_place(&survey, until, keys).map_err(with_unchanged_note)?.into(),
         ));
     }
     if data_directory::is_data_directory(path) {
-        return Ok(Source::Raft(recovery::read(path, until)?.into()));
+        return Ok(DataSource::Raft(recovery::read(path, until)?.into()));
     }
     if until.is_some() {
         let text = format!(
@@ -47,20 +47,20 @@ pub fn open(path: &Path, until: Option<Until>, keys: KeyLocation) -> Result<Sour
     }
     if Place::from_remote_backup_path(path).is_some() {
         let (checked, name) = CheckedBackup::open(path, keys)?;
-        return Ok(Source::Raft(
+        return Ok(DataSource::Raft(
             State::new(checked.into_store_content(&name)?, name, Vec::new()).into(),
         ));
     }
     let files = Files::open(path).map_err(with_unchanged_note)?;
     if files.is_of_redis() {
-        return Ok(Source::Redis(files));
+        return Ok(DataSource::Redis(files));
     }
     let name = files.name().to_owned();
     let checked = match files.into_stream() {
         Some(stream) => CheckedBackup::read(spool(stream, &name)?, &name, keys)?,
         None => CheckedBackup::open(path, keys)?.0,
     };
-    Ok(Source::Raft(State::new(checked.into_store_content(&name)?, name, Vec::new()).into()))
+    Ok(DataSource::Raft(State::new(checked.into_store_content(&name)?, name, Vec::new()).into()))
 }
 
 /// Returns the state at a moment, or else the newest one.
@@ -81,14 +81,14 @@ fn state_from_place(
 /// Reads the users that accompany Redis files. Fails if `--users` or `--drop` is given for a
 /// backup.
 pub fn users_of(
-    source: &Source,
+    source: &DataSource,
     file: Option<&Path>,
     drops: &AllowedDrops,
 ) -> Result<Option<Users>, Failure> {
     match source {
-        Source::Redis(files) => files.users(file, drops).map_err(with_unchanged_note),
-        Source::Raft(..) if file.is_none() && drops.kinds.is_empty() => Ok(None),
-        Source::Raft(state) => {
+        DataSource::Redis(files) => files.users(file, drops).map_err(with_unchanged_note),
+        DataSource::Raft(..) if file.is_none() && drops.kinds.is_empty() => Ok(None),
+        DataSource::Raft(state) => {
             let name = &state.name;
             let text = format!("--users and --drop apply only to Redis files; {name} is a backup");
             Err(with_unchanged_note(Failure::new(exit::USAGE, text)))
@@ -98,16 +98,16 @@ pub fn users_of(
 
 /// Loads the source, keeping only the selected keys. Returns the state and its description.
 pub fn select(
-    source: Source,
+    source: DataSource,
     users: Option<Users>,
     drops: &AllowedDrops,
     keys: Option<Selection>,
 ) -> anyhow::Result<(State, String)> {
     match source {
-        Source::Redis(files) => state_from_redis(files, users, drops, keys).map_err(|error| {
+        DataSource::Redis(files) => state_from_redis(files, users, drops, keys).map_err(|error| {
             error.downcast().map_or_else(|it| it, |it| with_unchanged_note(it).into())
         }),
-        Source::Raft(mut state) => {
+        DataSource::Raft(mut state) => {
             let partial = state.content.partial.as_ref();
             state.notes.extend(partial.map(|partial| format!("{} is {partial}", state.name)));
             if let Some(selection) = keys {

@@ -20,7 +20,7 @@ use super::digest::fingerprint;
 use super::fields::Fields;
 use super::losses::{self, Loss};
 use super::nesting::{MAX_DECODED_DEPTH, MAX_DEPTH, SHALLOW_DEPTH, on_large_stack};
-use super::stored_fields::{StoredFields, Verdict};
+use super::stored_fields::{LoadVerdict, StoredFields};
 use super::{Application, Untyped, context, exact};
 use crate::MAX_COMMAND;
 
@@ -221,11 +221,13 @@ pub fn read_and_check<T: Serialize + DeserializeOwned>(
 ) -> Result<(T, Option<Loss>), String> {
     let value = read(bytes)?;
     let check = |own| stored.check(&own, allows_more_fields);
-    let loss = match StoredFields::of(&value).map_or(Verdict::Unknown, check) {
-        Verdict::Kept => None,
+    let loss = match StoredFields::of(&value).map_or(LoadVerdict::Unknown, check) {
+        LoadVerdict::Kept => None,
         // Types with the same encoding, such as an array and a list, may have different hashes.
-        Verdict::Lost(loss) => (encode_like(bytes, &value)? != bytes).then_some(loss),
-        Verdict::Unknown => losses::find(bytes, &encode_like(bytes, &value)?, allows_more_fields)?,
+        LoadVerdict::Lost(loss) => (encode_like(bytes, &value)? != bytes).then_some(loss),
+        LoadVerdict::Unknown => {
+            losses::find(bytes, &encode_like(bytes, &value)?, allows_more_fields)?
+        }
     };
     Ok((value, loss))
 }

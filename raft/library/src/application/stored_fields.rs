@@ -43,7 +43,7 @@ impl Field {
 }
 
 /// What the hashes say about a loaded state.
-pub enum Verdict {
+pub enum LoadVerdict {
     Kept,
     Lost(Loss),
     /// No loss shows, but a hash that differs covers other fields in the two programs.
@@ -119,9 +119,9 @@ impl StoredFields {
 
     /// Returns what has become of these stored fields in the loaded state, whose hashes are `own`.
     /// With `allows_more_fields`, whole fields may be missing.
-    pub fn check(&self, own: &StoredFields, allows_more_fields: bool) -> Verdict {
+    pub fn check(&self, own: &StoredFields, allows_more_fields: bool) -> LoadVerdict {
         let (mut dropped, mut changed, mut reduced) = (Vec::new(), Vec::new(), Vec::new());
-        let mut verdict = Verdict::Kept;
+        let mut verdict = LoadVerdict::Kept;
         for (path, field) in &self.0 {
             match own.0.get(path) {
                 None => dropped.push(field),
@@ -129,7 +129,7 @@ impl StoredFields {
                 Some(own) if own.hash == field.hash => {}
                 Some(own) if own.count == field.count => changed.push(field),
                 Some(own) if own.count < field.count && !allows_more_fields => reduced.push(field),
-                Some(_) => verdict = Verdict::Unknown,
+                Some(_) => verdict = LoadVerdict::Unknown,
             }
         }
         let dropped = || dropped.iter().copied().filter(|_| !allows_more_fields);
@@ -140,7 +140,7 @@ impl StoredFields {
             .or_else(|| outermost(changed.into_iter()).map(Loss::Value))
             .or_else(|| outermost(reduced.into_iter()).map(Loss::Field))
             .or_else(|| outermost(dropped().filter(may_be_renamed)).map(Loss::Replaced))
-            .map_or(verdict, Verdict::Lost)
+            .map_or(verdict, LoadVerdict::Lost)
     }
 }
 

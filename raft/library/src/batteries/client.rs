@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 
 use super::{Error, UndoTasks};
 use crate::route::Route;
-use crate::session::{Outcome, Session};
+use crate::session::{Session, SessionOutcome};
 use crate::{Events, Handle, MAX_COMMAND, ProposeError, Untyped};
 
 /// Maximum number of writes in flight. Each uses a session, and too many sessions would make the
@@ -321,9 +321,11 @@ impl Batteries {
     ) -> Result<Option<Bytes>, Error> {
         loop {
             match session.outcome(number).await {
-                Ok(Outcome::Applied(reply)) => return reply.map(Some).ok_or(Error::NotUnderstood),
-                Ok(Outcome::NotApplied) => return Ok(None),
-                Ok(Outcome::Unknown) => {
+                Ok(SessionOutcome::Applied(reply)) => {
+                    return reply.map(Some).ok_or(Error::NotUnderstood);
+                }
+                Ok(SessionOutcome::NotApplied) => return Ok(None),
+                Ok(SessionOutcome::Unknown) => {
                     // The cluster has expired this session, and therefore also those that have been
                     // idle for longer.
                     self.idle_sessions().clear();

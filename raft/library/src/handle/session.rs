@@ -3,7 +3,7 @@
 use servers::group::requests::pending::Placement;
 
 use crate::application::commands;
-use crate::session::{Outcome, Session};
+use crate::session::{Session, SessionOutcome};
 use crate::{Application, Handle, ProposeError};
 
 /// A client session for exactly-once commands, created by [`Handle::session`]. It numbers its
@@ -95,11 +95,15 @@ impl<A: Application> TypedSession<A> {
     /// far above the sequence numbers used so far.
     pub async fn outcome(&mut self, number: u64) -> Result<Option<A::Reply>, ProposeError> {
         match self.session.outcome(number).await? {
-            Outcome::Applied(Some(reply)) if commands::refusal::<A>(&reply).is_some() => Ok(None),
-            Outcome::Applied(Some(reply)) => Handle::<A>::decode_foreign_reply(&reply).map(Some),
-            Outcome::Applied(None) => Err(ProposeError::AnswerNotKept),
-            Outcome::NotApplied => Ok(None),
-            Outcome::Unknown => Err(ProposeError::Unknown(None)),
+            SessionOutcome::Applied(Some(reply)) if commands::refusal::<A>(&reply).is_some() => {
+                Ok(None)
+            }
+            SessionOutcome::Applied(Some(reply)) => {
+                Handle::<A>::decode_foreign_reply(&reply).map(Some)
+            }
+            SessionOutcome::Applied(None) => Err(ProposeError::AnswerNotKept),
+            SessionOutcome::NotApplied => Ok(None),
+            SessionOutcome::Unknown => Err(ProposeError::Unknown(None)),
         }
     }
 

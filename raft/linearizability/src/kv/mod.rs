@@ -21,7 +21,7 @@ pub use reply::Reply;
 use std::fmt;
 
 use crate::single_object_search::{Budget, BudgetExhausted};
-use crate::{Event, Verdict, report};
+use crate::{Event, Linearizability, report};
 use multi_key_search::{MultiKeySearch, SearchResult};
 use partition::{Component, components};
 
@@ -39,7 +39,7 @@ pub struct Operation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checked {
     /// The verdict over all components: the first bad one's, else `Unknown` if any is.
-    pub verdict: Verdict,
+    pub verdict: Linearizability,
     /// Number of operations.
     pub operations: usize,
     /// Number of different keys.
@@ -68,13 +68,17 @@ pub fn check(history: &[Event<Operation>]) -> Checked {
 
 /// As [`check`], with another maximum number of steps for one component.
 pub fn check_within(history: &[Event<Operation>], budget: u64) -> Checked {
-    let mut checked =
-        Checked { verdict: Verdict::Unknown, operations: history.len(), keys: 0, components: 0 };
+    let mut checked = Checked {
+        verdict: Linearizability::Unknown,
+        operations: history.len(),
+        keys: 0,
+        components: 0,
+    };
     let Some(components) = components(history) else { return checked };
     checked.keys = components.iter().map(|component| component.keys.len()).sum();
     checked.components = components.len();
     checked.verdict = match history.iter().position(|event| !event.operation.is_well_answered()) {
-        Some(event) => Verdict::NotLinearizable(format!(
+        Some(event) => Linearizability::NotLinearizable(format!(
             "no state could have answered this:\n  {}",
             line(history, event)
         )),
@@ -85,27 +89,31 @@ pub fn check_within(history: &[Event<Operation>], budget: u64) -> Checked {
     checked
 }
 
-fn worst(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
-    let mut worst = Verdict::Linearizable;
+fn worst(verdicts: impl Iterator<Item = Linearizability>) -> Linearizability {
+    let mut worst = Linearizability::Linearizable;
     for verdict in verdicts {
         match verdict {
-            Verdict::NotLinearizable(_) => return verdict,
-            Verdict::Unknown => worst = Verdict::Unknown,
-            Verdict::Linearizable => {}
+            Linearizability::NotLinearizable(_) => return verdict,
+            Linearizability::Unknown => worst = Linearizability::Unknown,
+            Linearizability::Linearizable => {}
         }
     }
     worst
 }
 
-fn check_component(component: &Component, history: &[Event<Operation>], budget: u64) -> Verdict {
+fn check_component(
+    component: &Component,
+    history: &[Event<Operation>],
+    budget: u64,
+) -> Linearizability {
     if is_easy(component, budget) {
-        return Verdict::Linearizable;
+        return Linearizability::Linearizable;
     }
     let mut joined = MultiKeySearch::new(component);
     match joined.search(&mut Budget(budget)) {
-        Ok(SearchResult::Order) => Verdict::Linearizable,
-        Ok(found) => Verdict::NotLinearizable(explain(component, &joined, &found, history)),
-        Err(BudgetExhausted) => Verdict::Unknown,
+        Ok(SearchResult::Order) => Linearizability::Linearizable,
+        Ok(found) => Linearizability::NotLinearizable(explain(component, &joined, &found, history)),
+        Err(BudgetExhausted) => Linearizability::Unknown,
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use linearizability::kv::{self, Bytes, Command, Operation, Reply};
-use linearizability::{Event, Model, Verdict, check};
+use linearizability::{Event, Linearizability, Model, check};
 
 use crate::generator::{self, Random, Shape, answer};
 
@@ -158,11 +158,11 @@ fn shape(random: &mut Random) -> Shape {
     }
 }
 
-fn is_good(verdict: &Verdict) -> bool {
+fn is_good(verdict: &Linearizability) -> bool {
     match verdict {
-        Verdict::Linearizable => true,
-        Verdict::NotLinearizable(_) => false,
-        Verdict::Unknown => panic!("a small history was given up"),
+        Linearizability::Linearizable => true,
+        Linearizability::NotLinearizable(_) => false,
+        Linearizability::Unknown => panic!("a small history was given up"),
     }
 }
 
@@ -178,7 +178,7 @@ fn compare(seed: u64, history: &[Event<Operation>], bad: &mut usize) {
     if expected || checked.components <= 1 {
         assert_eq!(is_good(&checked.verdict), expected, "seed {seed}: {history:#?}");
     }
-    if let Verdict::NotLinearizable(why) = checked.verdict {
+    if let Linearizability::NotLinearizable(why) = checked.verdict {
         assert!(why.lines().count() <= 30 && why.contains('#'), "{why}");
     }
 }
@@ -235,14 +235,18 @@ fn longer_histories_get_the_same_verdicts() {
         let random = &mut Random(seed);
         let shape = Shape { operations: 40, keys: 2, several: 30, ..shape(random) };
         let mut history = generator::history(random, shape);
-        assert_eq!(kv::check(&history).verdict, Verdict::Linearizable, "seed {seed}");
+        assert_eq!(kv::check(&history).verdict, Linearizability::Linearizable, "seed {seed}");
         for _ in 0..2 {
             spoil(random, &mut history);
             let checked = kv::check(&history);
             let general = check(&AllKeys, &history, 1_000_000);
-            if checked.components == 1 && general != Verdict::Unknown {
+            if checked.components == 1 && general != Linearizability::Unknown {
                 let is_good = is_good(&checked.verdict);
-                assert_eq!(is_good, general == Verdict::Linearizable, "seed {seed}: {history:#?}");
+                assert_eq!(
+                    is_good,
+                    general == Linearizability::Linearizable,
+                    "seed {seed}: {history:#?}"
+                );
                 bad += usize::from(!is_good);
             }
         }

@@ -1,7 +1,7 @@
 //! Named bad histories, each with a good one that differs only a little: the first must be refused,
 //! the second accepted.
 
-use linearizability::Verdict;
+use linearizability::Linearizability;
 use linearizability::kv::check;
 
 use crate::notation;
@@ -245,9 +245,9 @@ fn known_bad_histories_are_refused_and_their_good_likeness_accepted() {
         TIME_AND_ORDER.iter().chain(&WRITES).chain(&SEVERAL_KEYS).chain(&UNKNOWN)
     {
         let verdict = check(&notation::history(bad)).verdict;
-        assert!(matches!(verdict, Verdict::NotLinearizable(_)), "{name}: {verdict:?}");
+        assert!(matches!(verdict, Linearizability::NotLinearizable(_)), "{name}: {verdict:?}");
         let verdict = check(&notation::history(good)).verdict;
-        assert_eq!(verdict, Verdict::Linearizable, "the good likeness of: {name}");
+        assert_eq!(verdict, Linearizability::Linearizable, "the good likeness of: {name}");
     }
 }
 
@@ -266,7 +266,7 @@ fn what_no_store_answers_is_refused() {
         "1 5..1 SET x a -> ERR",
     ] {
         let verdict = check(&notation::history(odd)).verdict;
-        assert!(matches!(verdict, Verdict::NotLinearizable(_)), "{odd}: {verdict:?}");
+        assert!(matches!(verdict, Linearizability::NotLinearizable(_)), "{odd}: {verdict:?}");
     }
 }
 
@@ -278,7 +278,7 @@ fn a_verdict_helps() {
         text += &format!("1 {0}..{0} SET x v{number} -> OK\n", number * 2);
     }
     text += "2 200..201 GET x -> \"v48\"\n3 200..300 SET x z -> OK";
-    let Verdict::NotLinearizable(why) = check(&notation::history(&text)).verdict else {
+    let Linearizability::NotLinearizable(why) = check(&notation::history(&text)).verdict else {
         panic!("a stale read was accepted");
     };
     assert!(why.starts_with("key x: 51 of 52 operations"), "{why}");
@@ -294,5 +294,5 @@ fn what_was_checked_is_counted() {
     let checked = check(&notation::history(text));
     assert_eq!((checked.operations, checked.keys, checked.components), (4, 4, 2));
     let empty = check(&[]);
-    assert_eq!((empty.verdict, empty.operations), (Verdict::Linearizable, 0));
+    assert_eq!((empty.verdict, empty.operations), (Linearizability::Linearizable, 0));
 }

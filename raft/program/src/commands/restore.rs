@@ -12,7 +12,7 @@ use std::sync::Arc;
 use backup::formats::content::{Content, KeyLocation};
 use backup::output::with_unchanged_note;
 use backup::restore::data_directory::{self, is_data_directory};
-use backup::restore::source::{self, Source, select, users_of};
+use backup::restore::source::{self, DataSource, select, users_of};
 use backup::restore::state::State;
 use backup::restore::{destination, drill, once, staging};
 use backup::selection::until::Until;
@@ -102,7 +102,7 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     if has_data {
         partial::require_selection(&source, &options)?;
     }
-    if matches!(source, Source::Redis(_)) && node.members.len() > 1 {
+    if matches!(source, DataSource::Redis(_)) && node.members.len() > 1 {
         let text = "each member would read a Redis file at a different time, and end up with \
              different data: convert it once with --save FILE and restore that, or use raft import";
         return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
@@ -200,9 +200,9 @@ pub fn drill(place: &Path, at: Option<&str>) -> anyhow::Result<()> {
 }
 
 /// Reads the content to restore from `source`, and returns it with a report for the user.
-fn read(source: Source, options: &options::Restore) -> anyhow::Result<(Content, String)> {
+fn read(source: DataSource, options: &options::Restore) -> anyhow::Result<(Content, String)> {
     let (users, drops) = (options.users.as_deref(), &options.drops);
-    if options.supersede && matches!(source, Source::Redis(_)) {
+    if options.supersede && matches!(source, DataSource::Redis(_)) {
         let text = "--supersede needs a backup, an archive or a data directory";
         return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }

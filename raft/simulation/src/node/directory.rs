@@ -13,7 +13,7 @@ use super::{Cluster, Node};
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
 use crate::durable_state::{Change, DurableState, PersistedState};
-use crate::offline_damage::{self, Verdict};
+use crate::offline_damage::{self, DamageVerdict};
 use crate::settings::{Conditions, DAMAGES};
 
 /// More starts than an old twin has, so that the runs of twins differ.
@@ -160,7 +160,7 @@ impl<M: StateMachine> Node<M> {
         &mut self,
         cluster: &Cluster,
         random: &mut SplitMix64,
-    ) -> Result<Option<Verdict>, Violation> {
+    ) -> Result<Option<DamageVerdict>, Violation> {
         if !std::mem::take(&mut self.flips.is_planned) {
             return Ok(None);
         }
@@ -174,12 +174,12 @@ impl<M: StateMachine> Node<M> {
         let lacks_checkpoints = disk.databases() > 0
             && opened.as_ref().is_ok_and(|it| it.recovered.damaged_snapshots.len() > 1);
         let verdict = match opened {
-            Err(_) => Verdict::Refused,
+            Err(_) => DamageVerdict::Refused,
             Ok(it) if self.promises.clone().on_recovered(self.id, &it.recovered).is_ok() => {
-                Verdict::Survived
+                DamageVerdict::Survived
             }
             Ok(it) if self.promises.lacks_only_recent(&it.recovered) => {
-                return Ok(Some(Verdict::TailCut));
+                return Ok(Some(DamageVerdict::TailCut));
             }
             Ok(_) => {
                 let id = self.id;
@@ -193,7 +193,7 @@ impl<M: StateMachine> Node<M> {
         }
         self.disk = disk;
         (self.flips.in_files, self.flips.in_log) = (true, true);
-        self.flips.is_unreadable = verdict == Verdict::Refused || lacks_checkpoints;
+        self.flips.is_unreadable = verdict == DamageVerdict::Refused || lacks_checkpoints;
         Ok(Some(verdict))
     }
 }

@@ -23,7 +23,7 @@ use super::{Cluster, Node, Up};
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
 use crate::durable_state::{Change, DurableState};
-use crate::offline_damage::{DamageTrial, Verdict};
+use crate::offline_damage::{DamageTrial, DamageVerdict};
 use crate::profiles::Fault;
 use crate::recording_machine::Recorder;
 use crate::recording_machine::work_clock;
@@ -395,7 +395,7 @@ impl<M: StateMachine> Node<M> {
         cluster: &Cluster,
         kind: Kind,
         random: &mut SplitMix64,
-    ) -> Result<Option<Verdict>, Violation> {
+    ) -> Result<Option<DamageVerdict>, Violation> {
         let Some(write_history) = &self.write_history else { return Ok(None) };
         let expected = &self.expected(cluster);
         let (disk, newest) = (&self.disk, self.incarnation);

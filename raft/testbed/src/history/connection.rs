@@ -14,7 +14,7 @@ use super::command_parser::{self, ParsedCommand};
 
 /// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum CommandOutcome {
     /// The node replied, possibly with an error of the command itself.
     Answered(Reply),
     /// The command certainly had no effect; the text says why.
@@ -23,10 +23,10 @@ pub enum Outcome {
     Unknown(String),
 }
 
-impl Outcome {
+impl CommandOutcome {
     /// Returns whether the outcome is a reply.
     pub fn is_answer(&self) -> bool {
-        matches!(self, Outcome::Answered(_))
+        matches!(self, CommandOutcome::Answered(_))
     }
 }
 
@@ -71,7 +71,10 @@ impl Connection {
 
     /// Sends commands at once and waits for all replies. Returns one outcome for each command.
     /// After an error, the connection cannot be used any more.
-    pub fn pipeline(&mut self, commands: &[Command]) -> (Vec<Outcome>, Result<(), CallError>) {
+    pub fn pipeline(
+        &mut self,
+        commands: &[Command],
+    ) -> (Vec<CommandOutcome>, Result<(), CallError>) {
         let noted = self.history.ask(self.process, commands);
         let mut words: Vec<Vec<Bytes>> = commands.iter().map(Command::arguments).collect();
         for (command, words) in commands.iter().zip(&mut words) {
@@ -83,7 +86,7 @@ impl Connection {
             Ok(()) => {}
             Err(CallError::NotSent(error)) => {
                 noted.for_each(|number| self.history.forget(number));
-                let refused = Outcome::Refused("not sent".to_owned());
+                let refused = CommandOutcome::Refused("not sent".to_owned());
                 return (vec![refused; commands.len()], Err(CallError::NotSent(error)));
             }
             Err(error) => return (lost(Vec::new(), commands.len()), Err(error)),
@@ -189,17 +192,17 @@ impl Connection {
         }
     }
 
-    fn note(&self, number: u64, reply: Reply) -> Outcome {
+    fn note(&self, number: u64, reply: Reply) -> CommandOutcome {
         match classify(&reply) {
             ReplyKind::Answer(answer) => {
                 self.history.answer(number, answer);
-                Outcome::Answered(reply)
+                CommandOutcome::Answered(reply)
             }
             ReplyKind::NoEffect => {
                 self.history.forget(number);
-                Outcome::Refused(text(reply))
+                CommandOutcome::Refused(text(reply))
             }
-            ReplyKind::Unknown => Outcome::Unknown(text(reply)),
+            ReplyKind::Unknown => CommandOutcome::Unknown(text(reply)),
         }
     }
 }
@@ -273,7 +276,7 @@ fn text(reply: Reply) -> String {
 }
 
 /// Adds an unknown outcome for each command that has no reply.
-fn lost(mut outcomes: Vec<Outcome>, commands: usize) -> Vec<Outcome> {
-    outcomes.resize(commands, Outcome::Unknown("no answer".to_owned()));
+fn lost(mut outcomes: Vec<CommandOutcome>, commands: usize) -> Vec<CommandOutcome> {
+    outcomes.resize(commands, CommandOutcome::Unknown("no answer".to_owned()));
     outcomes
 }

@@ -16,7 +16,7 @@ use linearizability::kv::{Bytes, Command};
 use rand::RngExt;
 
 use super::connection::{ReplyKind, classify};
-use super::{History, Outcome};
+use super::{CommandOutcome, History};
 
 /// Time to wait after a failed connection or a temporary error.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -75,7 +75,7 @@ impl Session<'_> {
 
     /// Sends a command. Its outcome is unknown only if `stopping` was set meanwhile, or if the
     /// cluster has forgotten the number, which is counted as wrong.
-    pub fn send(&mut self, command: &Command) -> Outcome {
+    pub fn send(&mut self, command: &Command) -> CommandOutcome {
         let noted = self.history.ask(self.process, slice::from_ref(command)).start;
         let words = command.arguments();
         match self.resolve(&words) {
@@ -86,18 +86,18 @@ impl Session<'_> {
                 if rand::rng().random_range(0..AGAIN) == 0 {
                     self.repeat(&words, &reply);
                 }
-                Outcome::Answered(reply)
+                CommandOutcome::Answered(reply)
             }
             Some(Fate::Closed) => {
                 self.history.forget(noted);
                 self.closed.push((self.number, words));
-                Outcome::Refused("not applied".to_owned())
+                CommandOutcome::Refused("not applied".to_owned())
             }
             Some(Fate::Forgotten) => {
                 self.count(&format!("wrong: number {} is forgotten, and is the last", self.number));
-                Outcome::Unknown("no answer".to_owned())
+                CommandOutcome::Unknown("no answer".to_owned())
             }
-            None => Outcome::Unknown("no answer".to_owned()),
+            None => CommandOutcome::Unknown("no answer".to_owned()),
         }
     }
 

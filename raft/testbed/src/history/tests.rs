@@ -73,7 +73,7 @@ fn noted(history: &History) -> Vec<Option<kv::Reply>> {
 }
 
 fn is_refuted(history: &History) -> bool {
-    matches!(history.verify().checked.verdict, Verdict::NotLinearizable(_))
+    matches!(history.verify().checked.verdict, Linearizability::NotLinearizable(_))
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn an_honest_store_is_linearizable() {
     let (mut one, mut other) = (open(&history, &store), open(&history, &store));
     let (outcomes, result) = one.pipeline(&[set("a", "1"), get("a"), set("b", "2")]);
     assert!(result.is_ok());
-    assert_eq!(outcomes[1], Outcome::Answered(Reply::Bulk(b"1".to_vec())));
+    assert_eq!(outcomes[1], CommandOutcome::Answered(Reply::Bulk(b"1".to_vec())));
     assert_eq!(call(&mut other, "GET b"), Reply::Bulk(b"2".to_vec()));
     let findings = history.verify();
     assert!(findings.is_linearizable(), "{findings:?}");
@@ -133,8 +133,16 @@ fn what_was_refused_did_not_happen_and_what_is_uncertain_may_have() {
         let history = History::new();
         let (outcomes, _) = open(&history, stubborn(reply)).pipeline(&[set("a", "1")]);
         assert_eq!(noted(&history), expected, "{reply}");
-        assert_eq!(matches!(outcomes[0], Outcome::Refused(_)), expected.is_empty(), "{reply}");
-        assert_eq!(matches!(outcomes[0], Outcome::Unknown(_)), expected == [None], "{reply}");
+        assert_eq!(
+            matches!(outcomes[0], CommandOutcome::Refused(_)),
+            expected.is_empty(),
+            "{reply}"
+        );
+        assert_eq!(
+            matches!(outcomes[0], CommandOutcome::Unknown(_)),
+            expected == [None],
+            "{reply}"
+        );
     }
 }
 
@@ -146,8 +154,8 @@ fn of_a_lost_connection_what_was_not_answered_is_uncertain() {
     let commands = [set("a", "1"), get("a"), set("a", "2")];
     let (outcomes, result) = connection.pipeline(&commands);
     assert!(matches!(result, Err(CallError::Unknown(_))));
-    assert_eq!(outcomes[0], Outcome::Answered(Reply::Status("OK".into())));
-    assert!(outcomes[1..].iter().all(|outcome| matches!(outcome, Outcome::Unknown(_))));
+    assert_eq!(outcomes[0], CommandOutcome::Answered(Reply::Status("OK".into())));
+    assert!(outcomes[1..].iter().all(|outcome| matches!(outcome, CommandOutcome::Unknown(_))));
     assert_eq!(noted(&history), [Some(kv::Reply::Ok), None, None]);
     // The read without a reply is not checked.
     assert_eq!(history.verify().checked.operations, 2);
@@ -161,7 +169,7 @@ fn what_was_not_sent_is_not_noted() {
     assert!(matches!(first, Err(CallError::Unknown(_))));
     let (outcomes, second) = connection.pipeline(&[set("a", "2"), set("a", "3")]);
     assert!(matches!(second, Err(CallError::NotSent(_))), "{second:?}");
-    assert_eq!(outcomes, vec![Outcome::Refused("not sent".into()); 2]);
+    assert_eq!(outcomes, vec![CommandOutcome::Refused("not sent".into()); 2]);
     assert_eq!(noted(&history), [None]);
 }
 

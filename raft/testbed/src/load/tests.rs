@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Barrier;
 use std::sync::atomic::AtomicUsize;
 
-use linearizability::Verdict;
+use linearizability::Linearizability;
 
 use super::*;
 use crate::fake::FakeServer;
@@ -113,7 +113,8 @@ fn the_longest_gap_counts_from_the_first_moment_to_the_last() {
 #[test]
 fn clients_that_race_for_the_last_write_do_not_exceed_the_goal() {
     let plan = Plan { goal: Some(1), ..plan(Mix::Increments) };
-    let (incr, done) = (Command::Incr(b"key".to_vec()), Outcome::Answered(Reply::Integer(1)));
+    let (incr, done) =
+        (Command::Incr(b"key".to_vec()), CommandOutcome::Answered(Reply::Integer(1)));
     for _ in 0..500 {
         let shared = LoadState::new(&History::new(), Vec::new(), plan.clone());
         assert!(shared.begin(1));
@@ -167,7 +168,10 @@ fn keys_that_clients_are_done_with_are_checked_and_forgotten() {
     assert!(history.len() <= 1_000, "{}", history.len());
     load.stop();
     let checked = history.verify().checked;
-    assert_eq!((checked.verdict, checked.operations > 5_000), (Verdict::Linearizable, true));
+    assert_eq!(
+        (checked.verdict, checked.operations > 5_000),
+        (Linearizability::Linearizable, true)
+    );
 }
 
 #[test]

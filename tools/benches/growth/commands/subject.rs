@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use benchmark::open_files;
-use benchmark::replies::{Outcome, ReplyParser};
+use benchmark::replies::{ReplyOutcome, ReplyParser};
 use benchmark::test_servers::TIMEOUT;
 use client::{Client, Reply};
 
@@ -137,7 +137,7 @@ impl Subject {
             ensure!(count > 0, "the server has closed the connection");
             let fed = replies.feed(&self.buffer[..count], |outcome| {
                 received += 1;
-                if let (Outcome::Refused(text), Ok(())) = (outcome, &result) {
+                if let (ReplyOutcome::Refused(text), Ok(())) = (outcome, &result) {
                     result = Err(Refused(String::from_utf8_lossy(text).into_owned()));
                 }
             });

@@ -24,12 +24,12 @@ pub struct Drills {
     last_success_us: u64,
     /// Ordered by the time of their last drill.
     #[serde(default)]
-    places: Vec<Outcome>,
+    places: Vec<LastDrill>,
 }
 
 /// The last drill of one place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Outcome {
+struct LastDrill {
     report: DrillReport,
     time_us: u64,
     last_success_us: u64,
@@ -66,7 +66,7 @@ impl Drills {
         {
             let (drilled, failure) = (drilled.to_owned(), Some(why.to_owned()));
             let report = DrillReport { drilled, failure, ..DrillReport::default() };
-            drills.places.push(Outcome {
+            drills.places.push(LastDrill {
                 report,
                 time_us,
                 last_success_us: drills.last_success_us,
@@ -90,10 +90,10 @@ impl Drills {
             let oldest_success = self.places.iter().position(|it| it.report.failure.is_none());
             self.places.remove(oldest_success.unwrap_or(0));
         }
-        self.places.push(Outcome { report, time_us: now.0, last_success_us });
+        self.places.push(LastDrill { report, time_us: now.0, last_success_us });
     }
 
-    fn failed(&self) -> impl DoubleEndedIterator<Item = &Outcome> {
+    fn failed(&self) -> impl DoubleEndedIterator<Item = &LastDrill> {
         self.places.iter().filter(|it| it.report.failure.is_some())
     }
 
@@ -106,7 +106,7 @@ impl Drills {
     /// Describes the newest failure, and names the other places whose last drill has failed.
     pub fn warning(&self, now: WallTime) -> Option<Trouble> {
         let mut failed = self.failed().rev();
-        let Outcome { report, time_us, .. } = failed.next()?;
+        let LastDrill { report, time_us, .. } = failed.next()?;
         let why = report.failure.as_ref()?;
         let mut text = format!("the last restore drill of {} has failed: {why}", name(report));
         text.extend(failed.map(|it| format!("; that of {} has also failed", name(&it.report))));

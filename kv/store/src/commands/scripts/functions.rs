@@ -15,7 +15,7 @@ use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
 use crate::scripts::libraries::{Libraries, Library};
-use crate::scripts::source::Source;
+use crate::scripts::source::ScriptSource;
 use crate::types::decoder::{DecodeLimits, Decoder};
 use crate::types::rdb;
 
@@ -64,7 +64,7 @@ const EXAMPLE: &str =
 const RDB_LIBRARY_TYPE: u8 = 0xf5;
 
 fn define(view: View, name: String, text: &[u8]) -> Result<Library> {
-    let (source, run_budget) = (Source::new(text), RunBudget::new(view, true)?);
+    let (source, run_budget) = (ScriptSource::new(text), RunBudget::new(view, true)?);
     let functions = ENGINE.with(|engine| engine.define(source.program(), &run_budget.budget));
     run_budget.settle(view);
     let functions = Some(functions?).filter(|functions| !functions.is_empty());

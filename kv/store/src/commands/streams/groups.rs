@@ -124,7 +124,7 @@ fn delconsumer(store: &mut Store, call: &mut Call) -> Result {
         store.edit_stream(key, |stream| stream.remove_consumer(group, consumer, number));
         if consumer.is_empty() {
             // A replica would drop the released entries too, so it gets the whole stream instead.
-            store.replicate_remaining_changes();
+            store.send_changes_to_redis_replicas();
         }
     }
     Ok(())

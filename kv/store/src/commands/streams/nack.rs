@@ -32,8 +32,8 @@ pub const COMMANDS: &[Row] = &[
         .without_notification().writes(xnack),
 ];
 
-/// Commands that only a link can run. They are not in the command table, and their replies are
-/// discarded.
+/// Accepted only from a migration's source. They are not in the command table, and their replies
+/// are discarded.
 #[rustfmt::skip]
 pub const LINK_ONLY_COMMANDS: &[Row] = &[
     row("xdelex", -5, TENTH, &[STREAM], key(DELETES), PerArgument, "")

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
 use crate::application::losses::Loss;
-use crate::application::stored_fields::{StoredFields, Verdict};
+use crate::application::stored_fields::{LoadVerdict, StoredFields};
 use crate::application::{codec, field_hashes};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -176,5 +176,5 @@ fn a_list_beside_an_equal_set_has_not_become_one() {
 
     let state = vec![Items::List { items: vec![2, 1] }, Items::Set { items: [1, 2].into() }];
     let [stored, own] = [(); 2].map(|()| StoredFields::of(&state).unwrap());
-    assert!(matches!(stored.check(&own, false), Verdict::Kept));
+    assert!(matches!(stored.check(&own, false), LoadVerdict::Kept));
 }

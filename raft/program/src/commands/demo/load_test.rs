@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use console::print;
-use linearizability::Verdict;
+use linearizability::Linearizability;
 use testbed::builder;
 use testbed::cluster::Cluster;
 use testbed::faults::{FaultTarget, FaultTiming, Faults};
@@ -143,14 +143,16 @@ fn format_verdict(findings: &CheckResult) -> LineResult {
         _ if operations == 0 => LineResult::Refused(format!(
             "nothing to check ({basis}); run 'chaos 10s' to generate operations"
         )),
-        Verdict::Linearizable => LineResult::Text(format!(
+        Linearizability::Linearizable => LineResult::Text(format!(
             "linearizable: {basis}, checked in {}",
             formatting::duration(findings.took)
         )),
-        Verdict::NotLinearizable(why) => {
+        Linearizability::NotLinearizable(why) => {
             LineResult::Refused(format!("NOT linearizable: {basis}\n{why}"))
         }
-        Verdict::Unknown => LineResult::Refused(format!("undecided: {basis}; the checker gave up")),
+        Linearizability::Unknown => {
+            LineResult::Refused(format!("undecided: {basis}; the checker gave up"))
+        }
     }
 }
 
@@ -170,22 +172,26 @@ mod tests {
 
     use super::*;
 
-    fn verdict(verdict: Verdict, operations: usize, unchecked_keys: usize) -> LineResult {
+    fn verdict(verdict: Linearizability, operations: usize, unchecked_keys: usize) -> LineResult {
         let checked = Checked { verdict, operations, keys: 3, components: 2 };
         format_verdict(&CheckResult { checked, unchecked_keys, took: Duration::from_millis(20) })
     }
 
     #[test]
     fn only_what_was_found_linearizable_is_called_so() {
-        let LineResult::Text(text) = verdict(Verdict::Linearizable, 7, 0) else { panic!("it is") };
+        let LineResult::Text(text) = verdict(Linearizability::Linearizable, 7, 0) else {
+            panic!("it is")
+        };
         assert_eq!(text, "linearizable: 7 operations over 3 keys, checked in 20 ms");
-        let LineResult::Text(text) = verdict(Verdict::Linearizable, 7, 2) else { panic!("it is") };
+        let LineResult::Text(text) = verdict(Linearizability::Linearizable, 7, 2) else {
+            panic!("it is")
+        };
         assert!(text.contains("2 keys skipped"), "{text}");
-        let why = || Verdict::NotLinearizable("GET a -> nil".to_owned());
+        let why = || Linearizability::NotLinearizable("GET a -> nil".to_owned());
         for (verdict, begin) in [
             (verdict(why(), 7, 0), "NOT linearizable: 7 operations over 3 keys\nGET a -> nil"),
-            (verdict(Verdict::Unknown, 7, 0), "undecided: 7 operations"),
-            (verdict(Verdict::Linearizable, 0, 0), "nothing to check"),
+            (verdict(Linearizability::Unknown, 7, 0), "undecided: 7 operations"),
+            (verdict(Linearizability::Linearizable, 0, 0), "nothing to check"),
         ] {
             let LineResult::Refused(text) = verdict else { panic!("not a failed line: {begin}") };
             assert!(text.starts_with(begin), "{text}");

@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal};
 
 use backup::output::with_unchanged_note;
-use backup::restore::source::Source;
+use backup::restore::source::DataSource;
 use backup::selection::keys::Selection;
 use console::exit::{self, Failure};
 use console::print;
@@ -19,8 +19,8 @@ pub fn selection(options: &options::Restore) -> Option<Selection<'_>> {
 
 /// Fails if a partial copy would replace existing data without the options of a partial restore,
 /// since it may have been mistaken for a full backup.
-pub fn require_selection(source: &Source, options: &options::Restore) -> Result<(), Failure> {
-    let (Source::Raft(state), None) = (source, selection(options)) else { return Ok(()) };
+pub fn require_selection(source: &DataSource, options: &options::Restore) -> Result<(), Failure> {
+    let (DataSource::Raft(state), None) = (source, selection(options)) else { return Ok(()) };
     let Some(partial) = &state.content.partial else { return Ok(()) };
     let text = format!(
         "{} is only {partial}. To add its keys, use raft import. To discard all other keys, add \

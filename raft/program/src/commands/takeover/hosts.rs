@@ -70,7 +70,7 @@ impl Hosts {
     /// overwrites every node, only replies from hosts that know the first node are followed, since
     /// another service may use the same names.
     pub fn find(at: Option<&str>, goal: Goal) -> Result<Hosts, Failure> {
-        let mut next = Cluster::new(at)?.candidates();
+        let mut next = Cluster::new(at)?.addresses_to_try();
         let (mut asked, mut hosts) = (BTreeSet::new(), Hosts::default());
         while !next.is_empty() {
             hosts.add(&next);

@@ -39,7 +39,7 @@ pub struct Replacement {
     /// The wall-clock time of the state's last entry.
     pub moment: WallTime,
     /// What a restore does to the users.
-    pub users: Option<users::Outcome>,
+    pub users: Option<users::EffectOnUsers>,
 }
 
 impl Replacement {

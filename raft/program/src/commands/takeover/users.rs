@@ -20,7 +20,7 @@ use super::hosts::Hosts;
 use super::transfer;
 
 /// What a restore does to the users.
-pub struct Outcome {
+pub struct EffectOnUsers {
     /// The line for the plan.
     pub text: &'static str,
     /// Whether the new cluster refuses this command's login.
@@ -41,7 +41,7 @@ pub fn choose(
     wants_source: bool,
     names: &[String],
     hosts: &Hosts,
-) -> Result<Outcome, Failure> {
+) -> Result<EffectOnUsers, Failure> {
     let refusal = |code, text| with_unchanged_note(Failure::new(code, text));
     let source = export::users(&content.replicated.0);
     let is_of_redis = content.cluster == ClusterId(0);
@@ -55,7 +55,7 @@ pub fn choose(
     {
         content.replace_users(current.users, current.level);
         let text = "users and passwords stay as they are now; --with-users restores the source's";
-        return Ok(Outcome { text, locks_out: false });
+        return Ok(EffectOnUsers { text, locks_out: false });
     }
     let locks_out = !source.are_initial() && !accepts_login(source);
     if locks_out && !wants_source {
@@ -67,7 +67,7 @@ pub fn choose(
         true => "the new cluster has no ACL users, and no password except client.password",
         false => "users and passwords are those of the source, even if they were revoked since",
     };
-    Ok(Outcome { text, locks_out })
+    Ok(EffectOnUsers { text, locks_out })
 }
 
 /// Fails if a restore host by host would undo changes to the users. All hosts must get the same
