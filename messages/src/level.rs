@@ -15,8 +15,7 @@ impl Level {
     /// reports none. It is also the plain protocol of the nodes in other languages.
     pub const FIRST: Level = Level(1);
 
-    /// Feature level 9, introduced by version 0.1.0 (commit d0e0c67). `docs/levels.md` lists the
-    /// features of each level. No release used levels 2 to 8.
+    /// Feature level 9, introduced by version 0.1.0 (commit d0e0c67). No release used levels 2 to 8.
     pub const NINTH: Level = Level(9);
 
     /// Feature level 10, introduced by version 0.2.0.
@@ -34,12 +33,15 @@ impl Level {
     /// Feature level 14, introduced by version 0.6.0.
     pub const FOURTEENTH: Level = Level(14);
 
+    /// Feature level 15, introduced by version 0.7.0.
+    pub const FIFTEENTH: Level = Level(15);
+
     /// The lowest feature level at which this binary serves clients. It replays entries of any
     /// level, but as a leader it first raises a lower level to this one.
     pub const OLDEST_SERVED: Level = Level::THIRTEENTH;
 
     /// The highest feature level that this binary supports.
-    pub const NEWEST: Level = Level::FOURTEENTH;
+    pub const NEWEST: Level = Level::FIFTEENTH;
 }
 
 impl Default for Level {

@@ -226,7 +226,7 @@ fn a_backup_from_before_witnesses_is_raised_to_a_level_that_has_them() {
     let site = Site::new();
     (0..2).for_each(|node| drop(site.awaits(node, &["restore", &backup], |_| true)));
     let _nodes = site.with_witness(&WITNESS);
-    (0..2).for_each(|node| drop(site.await_status(node, "level 13 of 14: rises by itself")));
+    (0..2).for_each(|node| drop(site.await_status(node, "level 14 of 15: rises by itself")));
     site.awaits(0, &["verify"], |lines| lines.contains("node c: a witness"));
 }
 
