@@ -147,7 +147,7 @@ pub struct Forward {
     /// same term. In the first attempt, its own id or zero. A leader that is still processing the
     /// batch does not execute it again, and replies to the latest attempt.
     pub first_attempt_request_id: u64,
-    /// Whether the sender accepts a large result in chunks, as [`ForwardReplyPart`] messages.
+    /// Always true, and ignored: every node accepts [`ForwardReplyPart`] messages.
     pub accepts_reply_in_parts: bool,
     /// The sender's sequence number for the batch. It is the same in all retries, and is logged in
     /// a [`BatchOrigin`](crate::BatchOrigin) for deduplication. Zero from older versions.

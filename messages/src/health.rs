@@ -56,8 +56,8 @@ pub enum DataCondition {
 /// Whether a node agrees that the cluster raises its level by itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum UpgradeConsent {
-    /// The node has nothing to say: it does not know the log time yet, the log already has the
-    /// highest level that it supports, or it runs version 0.5.0.
+    /// The node has nothing to say: it does not know the log time yet, or the log already has the
+    /// highest level that it supports.
     #[default]
     Unknown,
     /// The node agrees from this log time on.

@@ -38,7 +38,7 @@ impl Level {
 
     /// The lowest feature level at which this binary serves clients. It replays entries of any
     /// level, but as a leader it first raises a lower level to this one.
-    pub const OLDEST_SERVED: Level = Level::THIRTEENTH;
+    pub const OLDEST_SERVED: Level = Level::FOURTEENTH;
 
     /// The highest feature level that this binary supports.
     pub const NEWEST: Level = Level::FIFTEENTH;

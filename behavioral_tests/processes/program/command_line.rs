@@ -484,7 +484,7 @@ fn said(leader: Option<&str>, role: &str, own: &str) -> Vec<u8> {
         )
     });
     let json = format!(
-        r#"{{"cluster":"00000000000000c1","node":"1","role":"{role}","leader":{leader},"leader_address":null,"term":3,"survives":{survives},"refused_frames":0,"lifecycle":{lifecycle},{health}"members":[{{"name":"1","id":"0","address":"{own}","role":"{role}","voter":true,"match":5,"commit":4,"applied":4,"last":5,"lag_ms":0}},{}]}}"#,
+        r#"{{"cluster":"00000000000000c1","node":"1","role":"{role}","leader":{leader},"leader_address":null,"term":3,"survives":{survives},"refused_frames":0,"lifecycle":{lifecycle},"settings":{{}},{health}"members":[{{"name":"1","id":"0","address":"{own}","role":"{role}","voter":true,"match":5,"commit":4,"applied":4,"last":5,"lag_ms":0}},{}]}}"#,
         others.join(","),
         survives = if role == "leader" { "-1" } else { "null" },
         health = if role == "leader" { VERDICT } else { "" },

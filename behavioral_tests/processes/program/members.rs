@@ -362,6 +362,7 @@ fn a_command_that_reaches_a_deposed_leader_may_be_repeated() {
         let status = json!({
             "cluster": "ours", "node": "1", "role": "leader", "leader_address": own.wait(),
             "term": 1, "refused_frames": 0, "members": [row], "lifecycle": super::versions::lifecycle(),
+            "settings": {},
         });
         let reply = match &*words[0] {
             "RAFT.STATUS" => format!("${}\r\n{status}\r\n", status.to_string().len()),

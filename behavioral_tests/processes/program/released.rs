@@ -107,9 +107,7 @@ fn directories_of_released_versions_answer_as_they_did() {
         let address = ports.address(0);
         let mut node = serve(&file, address);
         check_answers(&version, address);
-        let is_0_6_0 = version.ends_with("0c02839d");
-        let at_first = if is_0_6_0 { Level::FOURTEENTH } else { Level::OLDEST_SERVED };
-        assert_eq!(level(address), at_first.0);
+        assert_eq!(level(address), Level::OLDEST_SERVED.0);
         let upgraded = upgrade(address);
         assert!(upgraded.status.success(), "{}", said(&upgraded));
         assert_eq!(level(address), Level::NEWEST.0, "{}", said(&upgraded));
@@ -264,25 +262,17 @@ fn the_level_rises_by_itself_unless_a_setting_or_an_older_archiver_holds_it_back
 }
 
 #[test]
-fn parameters_are_shared_only_from_level_14_on() {
+fn a_cluster_of_level_13_logs_parameters_from_its_first_request_on() {
     let version = versions().into_iter().find(|path| path.ends_with("09bffddc")).expect("0.5.0");
     let (directory, ports) = (tempfile::tempdir().unwrap(), Ports::claim(1).unwrap());
     let (file, address) = (restore(&version, directory.path(), &ports), ports.address(0));
     let mut node = serve(&file, address);
     let mut operator = client(address, &mut node);
-    ask(&mut operator, &["DBSIZE"]);
     ask(&mut operator, &["CONFIG", "SET", "timeout", "300"]);
-    node.log_where(|line| {
-        line.contains("timeout is 300 on this node only") && line.contains("level 14")
-    });
-    assert_eq!(value(&mut operator, "timeout"), bulk("300"));
-    assert_eq!(ask(&mut operator, &["RAFT.UPGRADE"]), Reply::Integer(Level::NEWEST.0 as i64));
-    ask(&mut operator, &["CONFIG", "SET", "slowlog-max-len", "7"]);
     node.kill();
 
     let mut node = serve(&file, address);
     let mut operator = client(address, &mut node);
     ask(&mut operator, &["DBSIZE"]);
-    let values = ["timeout", "slowlog-max-len"].map(|name| value(&mut operator, name));
-    assert_eq!(values, ["0", "7"].map(bulk));
+    assert_eq!(value(&mut operator, "timeout"), bulk("300"));
 }

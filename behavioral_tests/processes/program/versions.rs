@@ -10,7 +10,7 @@ use crate::common::cluster::Cluster;
 use crate::common::raft;
 
 /// The newest released version.
-const RELEASED: &str = "0.5.0";
+const RELEASED: &str = "0.6.0";
 
 fn printed(arguments: &[&str]) -> String {
     String::from_utf8(raft().args(arguments).output().expect("it runs").stdout).expect("text")
@@ -41,7 +41,7 @@ fn program_and_node_name_one_version_that_no_release_has() {
     assert_eq!(shown(&cluster.address(node), 1), (vec![version.to_owned()], json!([version])));
 }
 
-/// Returns the key `lifecycle` for the status of a fake node, which would otherwise count as outdated.
+/// Returns the key `lifecycle` for the status of a fake node.
 pub fn lifecycle() -> Value {
     json!({
         "integrity": "intact", "recovering": false, "emptied_ago_ms": {}, "counted_boots": {},
@@ -62,7 +62,7 @@ fn member(node: &str, cluster: &str, info: String, members: &Arc<OnceLock<Value>
     let members = Arc::clone(members);
     let status = json!({
         "cluster": cluster, "node": node, "role": "follower", "term": 1, "refused_frames": 0,
-        "lifecycle": lifecycle(),
+        "lifecycle": lifecycle(), "settings": {},
     });
     FakeServer::start(move |words| {
         let mut status = status.clone();
@@ -77,23 +77,23 @@ fn status_shows_the_version_that_each_member_names() {
     let members = Arc::new(OnceLock::new());
     let runs = |version: &str| bulk(&format!("# Server\r\nraft_version:{version}\r\n"));
     let nodes = [
-        member("1", "ours", runs("0.6.0"), &members),
+        member("1", "ours", runs("0.7.0"), &members),
         member("2", "ours", runs(RELEASED), &members),
         member("3", "ours", "-NOPERM no right to INFO\r\n".to_owned(), &members),
-        member("4", "another", runs("0.7.0"), &members),
+        member("4", "another", runs("0.8.0"), &members),
     ];
     let row = |(number, node): (u8, &FakeServer)| json!({"name": number.to_string(), "id": "0", "address": node.address, "voter": true});
     members.set((1..).zip(&nodes).map(row).collect()).expect("set once");
     let (table, json) = shown(&nodes[0].address, nodes.len());
-    assert_eq!(table, ["0.6.0", RELEASED, "-", "-"]);
-    assert_eq!(json, json!(["0.6.0", RELEASED, null, null]));
+    assert_eq!(table, ["0.7.0", RELEASED, "-", "-"]);
+    assert_eq!(json, json!(["0.7.0", RELEASED, null, null]));
 }
 
-/// Starts a server that answers as a leader of version 0.4.0 does.
+/// Starts a server that answers as a leader of version 0.5.0 does.
 fn outdated_leader() -> FakeServer {
     let status = json!({
         "cluster": "00000000000000c1", "node": "1", "role": "leader", "leader": "1", "term": 1,
-        "level": 12, "refused_frames": 0, "members": [], "lifecycle": {"recovering": false},
+        "level": 13, "refused_frames": 0, "members": [], "lifecycle": lifecycle(),
     });
     FakeServer::start(move |words| match &*words[0] {
         "RAFT.STATUS" => Some(bulk(&status.to_string()).into_bytes()),
@@ -102,7 +102,7 @@ fn outdated_leader() -> FakeServer {
     })
 }
 
-const OUTDATED: &str = "runs a version before 0.5.0, which this version cannot work with. Stop all";
+const OUTDATED: &str = "runs a version before 0.6.0, which this version cannot work with. Stop all";
 
 #[test]
 fn every_subcommand_names_the_step_to_take_about_an_outdated_node() {
@@ -131,6 +131,7 @@ fn an_upgrade_never_goes_to_another_cluster_at_the_address_that_the_leader_state
         let status = json!({
             "cluster": "ours", "node": "1", "role": "leader", "leader_address": stated, "term": 1,
             "refused_frames": 0, "members": vec![row; count], "lifecycle": lifecycle(),
+            "settings": {},
         });
         let mapped = FakeServer::start(move |words| match &*words[0] {
             "RAFT.STATUS" => Some(bulk(&status.to_string()).into_bytes()),

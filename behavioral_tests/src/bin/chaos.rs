@@ -64,7 +64,7 @@ struct Options {
     /// Seed for the choice of faults and loads [default: random]
     #[structopt(long, value_name = "N")]
     seed: Option<u64>,
-    /// Starts on this older `raft`, 0.5.0 or later, and upgrades before the faults
+    /// Starts on this older `raft`, 0.6.0 or later, and upgrades before the faults
     #[structopt(long, value_name = "PATH", parse(from_os_str))]
     from: Option<PathBuf>,
     #[structopt(flatten)]

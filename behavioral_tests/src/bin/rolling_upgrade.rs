@@ -19,7 +19,7 @@ use structopt::clap::AppSettings;
     after_help = "EXAMPLE:\n    rolling_upgrade --from ../old/raft"
 )]
 struct Options {
-    /// The older program `raft`, 0.5.0 or later
+    /// The older program `raft`, 0.6.0 or later
     #[structopt(long, value_name = "PATH", parse(from_os_str))]
     from: PathBuf,
     #[structopt(flatten)]

@@ -80,7 +80,7 @@ pub struct Subscribers {
 /// a new connection.
 pub fn is_temporary_failure(failure: &Outcome) -> bool {
     match failure {
-        Outcome::Done { replies, .. } => replies.iter().any(|it| Deferral::of(it, false).is_some()),
+        Outcome::Done { replies, .. } => replies.iter().any(|it| Deferral::of(it).is_some()),
         other => *other != Outcome::Refused(NodeRefusal::Witness),
     }
 }

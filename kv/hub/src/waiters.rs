@@ -406,7 +406,7 @@ impl Waiters {
             let (own, reply) =
                 (node_requests::operation_outcome(outcome, at), node_requests::reply(outcome, at));
             let is_nil = reply.is_some_and(|reply| waiter.wait.keeps_waiting_after(reply));
-            let deferral = reply.and_then(|reply| Deferral::of(reply, false));
+            let deferral = reply.and_then(|it| Deferral::of(it));
             if is_nil || deferral == Some(Deferral::BatchSpent) {
                 waiter.has_found_nothing |= is_nil;
                 self.sleeping += usize::from(!waiter.inbox.is_asleep.replace(true));

@@ -134,10 +134,8 @@ impl AccessComparison {
                 );
             }
             // The `reset` of `default` must not lock out the clients that use the nodes' password.
-            // A node of 0.5.0 does not know this rule, and keeps its password anyway.
-            let keep = [redis_server::KEEP_NODE_PASSWORD.to_vec()];
-            if *is_ours && account.is_default() && acl_translation::dry_run(client, &keep).is_ok() {
-                account.rules.extend(keep);
+            if *is_ours && account.is_default() {
+                account.rules.push(redis_server::KEEP_NODE_PASSWORD.to_vec());
             }
             acl_translation::dry_run(client, &account.request()[3..])?;
             if *is_ours {

@@ -24,9 +24,6 @@ const BRIEF_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time between two tries.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Part of the error for a command that needs `raft upgrade` first.
-pub(crate) const LEVEL_TOO_LOW: &str = "at this cluster's level";
-
 /// The reason why a link command or an item has not taken effect.
 #[derive(Debug)]
 pub enum Error {
@@ -89,7 +86,7 @@ pub fn is_transient(reply: &Reply) -> bool {
 /// Converts a node's error reply into [`Error::Refused`], with advice.
 fn refusal(error: &str) -> Error {
     Error::Refused(match error.strip_prefix("ERR ") {
-        Some(text) if text.starts_with("unknown command") && !text.contains(LEVEL_TOO_LOW) => {
+        Some(text) if text.starts_with("unknown command") => {
             "the server at --at does not support RAFT.LINK; is it a Raft node?".to_owned()
         }
         text => login::with_advice(text.unwrap_or(error)),
@@ -116,8 +113,8 @@ impl Link {
 
     /// Makes [`fence`](Link::fence) and [`end`](Link::end) take effect only while this token holds
     /// the claim.
-    pub(crate) fn with_switch_token(self, token: Option<String>) -> Link {
-        Link { switch: token, ..self }
+    pub(crate) fn with_switch_token(self, token: String) -> Link {
+        Link { switch: Some(token), ..self }
     }
 
     /// Sets how long this client and its feeders retry the cluster.

@@ -38,7 +38,6 @@ pub enum Fetch {
 /// Why `CONFIG SET` changes a parameter of the whole cluster at this node only.
 #[derive(Clone, Copy, Debug)]
 pub enum LocalOnlyReason {
-    LevelTooLow,
     NoLeader,
     InTransaction,
 }
@@ -46,7 +45,6 @@ pub enum LocalOnlyReason {
 impl fmt::Display for LocalOnlyReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            LocalOnlyReason::LevelTooLow => "the cluster is below level 14; see `raft upgrade`",
             LocalOnlyReason::NoLeader => "this node has no leader",
             LocalOnlyReason::InTransaction => "it was set inside MULTI",
         })

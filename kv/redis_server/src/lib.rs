@@ -67,7 +67,6 @@ pub use connection::acl_rules::KEEP_NODE_PASSWORD;
 /// Checks an `ACL SETUSER` as the server does, and hashes its passwords. The error is the reply.
 pub fn rewrite_acl_setuser(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
     connection::acl_rules::rewrite_for_log(route_target::classify(request), request, None)
-        .map(|it| it.request)
 }
 
 /// Returns whether the server executes this command without changing a key.

@@ -126,7 +126,6 @@ impl RouteTarget {
             | RouteTarget::Session(SessionRequest::Do { command, .. }) => command.level,
             _ => Level::FIRST,
         };
-        let level = level.max(scope.level);
         let in_session = matches!(self, RouteTarget::Session(_));
         (level > Level::FIRST || scope != Scope::default()).then_some(Scope {
             in_session,

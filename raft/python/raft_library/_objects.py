@@ -86,8 +86,7 @@ class Object:
         return Call(self._start(operation, *arguments), convert)
 
     def _encode(self, value: object, name: str) -> bytes:
-        # With its defaults marked, an older release can read a class that has gained a field.
-        return encode_readable(value, name, self._node.has_level_14())
+        return encode_readable(value, name)
 
     def _start(self, operation: str, *arguments: object) -> _native.Pending:
         encoded = _native.encode({operation: list(arguments)}, "an argument at ")

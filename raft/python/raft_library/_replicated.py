@@ -301,7 +301,7 @@ class Runner:
         self.cls = cls
         self.thread = 0  # the last one that has run a method
         self.is_interrupted = False
-        # Set by the extension. From then on, all nodes read marked defaults and the newer types.
+        # Set by the extension. Until then, old entries are replayed by the rules of their level.
         self.has_level_14 = False
         self._in_class = _data_of(cls)
         self._initial = self._in_class | vars(cls())
@@ -425,13 +425,11 @@ def _detach(error: Exception) -> Exception:
 
 
 def encode_arguments(
-    name: str, args: tuple[Any, ...], kwargs: dict[str, Any], marks_defaults: bool, writes: bool
+    name: str, args: tuple[Any, ...], kwargs: dict[str, Any], writes: bool
 ) -> bytes:
     """Encode the arguments of a call, or raise a `TypeError` that names the unsupported one."""
     try:
-        return encode_readable(
-            [args, kwargs], f"the arguments of {name}() at ", marks_defaults, writes
-        )
+        return encode_readable([args, kwargs], f"the arguments of {name}() at ", writes)
     except TypeError:
         for key, value in [*enumerate(args, 1), *kwargs.items()]:
             try:
@@ -449,7 +447,7 @@ class Proxy:
 
     def __init__(self, runner: Runner, send: Send) -> None:
         for name, declared in runner.cls._raft_methods.items():
-            vars(self)[name] = _bind(runner, name, declared, send)
+            vars(self)[name] = _bind(name, declared, send)
 
     def __getattr__(self, name: str) -> Any:
         similar = difflib.get_close_matches(name, vars(self), n=1)
@@ -460,11 +458,11 @@ class Proxy:
         raise AttributeError(f"cannot set {name}: only a @command can change the state")
 
 
-def _bind(runner: Runner, name: str, declared: Declared[..., Any], send: Send) -> Method[..., Any]:
+def _bind(name: str, declared: Declared[..., Any], send: Send) -> Method[..., Any]:
     def submit(*args: Any, **kwargs: Any) -> Call[Any]:
         if kwargs or len(args) != declared.usual_count:
             declared.check_arguments(args, kwargs)
-        arguments = encode_arguments(name, args, kwargs, runner.has_level_14, declared.writes)
+        arguments = encode_arguments(name, args, kwargs, declared.writes)
         return send(name, declared, arguments)
 
     return Method(submit, only_reads=not declared.writes)

@@ -124,7 +124,7 @@ class _View(MutableMapping[str, Any]):
 
 
 def _encode(key: str, value: object) -> bytes:
-    return encode_readable(value, f"the value of {key!r}", marks_defaults=True)
+    return encode_readable(value, f"the value of {key!r}")
 
 
 async def transact(

@@ -115,11 +115,10 @@ def _read_member(text: str) -> enum.Enum:
 parsers[_scalars.ENUM_EXTENSION] = _read_member
 
 
-def encode_readable(
-    value: object, name: str, marks_defaults: bool, refuses_sets: bool = False
-) -> bytes:
+def encode_readable(value: object, name: str, refuses_sets: bool = False) -> bytes:
     """Encode a value that is about to be stored, and fail now if no node could read it back."""
-    encoded = _native.encode(value, name, marks_defaults, refuses_sets)
+    # With its defaults marked, an older release can read a class that has gained a field.
+    encoded = _native.encode(value, name, marks_defaults=True, refuses_sets=refuses_sets)
     _native.decode(encoded)
     return encoded
 

@@ -13,15 +13,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft::batteries::{self, Batteries};
-use raft::{Consistency, Handle, Level, ProposeError, TypedSession, Untyped};
+use raft::{Consistency, Handle, ProposeError, TypedSession, Untyped};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use crate::machine::Shared;
 use crate::pending::{Failure, OperationOutcome, Promise};
 use crate::results::{self, Computed, Reply};
-use crate::values::NEW_TYPES;
 use crate::{lock, pack};
 
 /// The first byte of a batch. MessagePack never uses it, so no request of the batteries starts with
@@ -68,9 +66,6 @@ pub struct Request {
     pub call: Call,
     /// The version of the application that has introduced the method.
     pub since: u32,
-    /// Whether the arguments contain a type that needs level 14, which the cluster is not known to
-    /// have reached.
-    pub needs_level: bool,
     /// The time at which the call times out. `None` once the caller has been told that the outcome
     /// is late.
     pub deadline: Option<Instant>,
@@ -200,7 +195,7 @@ impl Sender {
             }
             self.receive();
             let queued = self.queue.len();
-            if let Err(cause) = self.refuse_what_some_members_lack().await {
+            if let Err(cause) = self.refuse_new_methods().await {
                 self.back_off(&cause).await;
                 continue;
             }
@@ -220,22 +215,6 @@ impl Sender {
                 self.back_off(&cause).await;
             }
         }
-    }
-
-    async fn refuse_what_some_members_lack(&mut self) -> Result<(), ProposeError> {
-        self.refuse_new_methods().await?;
-        if self.queue.iter().take(MAX_BATCH.0).any(|request| request.needs_level) {
-            self.node.read_barrier().await?;
-            let batteries = Batteries::new(&self.node);
-            if let Err(error) = batteries.require_level(Level::FOURTEENTH, NEW_TYPES).await {
-                let why = match error {
-                    batteries::Error::Unavailable(why) => why,
-                    other => other.to_string(),
-                };
-                self.refuse(&ProposeError::NotApplied(why), |request| request.needs_level).await;
-            }
-        }
-        Ok(())
     }
 
     /// Fails the queued calls of methods that some members do not have yet.

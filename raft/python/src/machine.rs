@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Instant;
 use std::{iter, mem, panic};
@@ -37,8 +36,6 @@ pub struct Shared {
     pub runner: Py<PyAny>,
     /// The version of the user's class.
     pub version: u32,
-    /// Whether the cluster is known to have reached level 14.
-    pub has_level_14: AtomicBool,
     pub in_flight: InFlight,
     pub call_times: CallTimes,
     pub watchdog: Watchdog,
@@ -51,11 +48,10 @@ pub struct Shared {
 impl Shared {
     pub fn new(py: Python<'_>, runner: Py<PyAny>) -> PyResult<Shared> {
         let version = runner.bind(py).getattr("cls")?.getattr("_raft_version")?.extract()?;
-        let (has_level_14, in_flight, call_times, watchdog, objects) = Default::default();
+        let (in_flight, call_times, watchdog, objects) = Default::default();
         Ok(Shared {
             runner,
             version,
-            has_level_14,
             in_flight,
             call_times,
             watchdog,
@@ -336,7 +332,6 @@ impl StateMachine for Machine {
         if mem::replace(&mut self.level, level) < Level::FOURTEENTH && level >= Level::FOURTEENTH {
             let set = Python::attach(|py| self.shared.runner.setattr(py, "has_level_14", true));
             set.unwrap_or_else(|error| fail(error.to_string()));
-            self.shared.has_level_14.store(true, Ordering::Relaxed);
             self.forget_encoding();
         }
         lock(&self.objects).raise_level(level);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use pyo3::exceptions::{PyAssertionError, PyValueError};
 use pyo3::prelude::*;
 use raft::batteries::{Batteries, Hold, Token};
-use raft::{Builder, Handle, Level, Role, Untyped};
+use raft::{Builder, Handle, Role, Untyped};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Notify, oneshot};
@@ -19,7 +19,7 @@ use crate::calls::{self, Call, Kind, MAX_CALL, Request, Sender};
 use crate::machine::{Machine, Shared};
 use crate::objects::{Operation, duration, outcome};
 use crate::pending::{Failure, OperationOutcome, Owner, Pending, Promise, Stopped};
-use crate::values::{self, NEW_TYPES, has_new_types};
+use crate::values;
 use crate::{lock, logs};
 
 /// Upper limit for timeouts, which keeps deadlines within the range of `Instant`.
@@ -200,16 +200,7 @@ impl Node {
         let operation: Operation = rmp_serde::from_slice(operation)
             .map_err(|error| PyValueError::new_err(format!("invalid argument: {error}")))?;
         let batteries = self.batteries()?.clone();
-        let needs_level = operation.value().is_some_and(|value| self.needs_level(value));
-        self.operate_with(operation.writes(), async move {
-            if needs_level
-                && let refused @ Err(_) =
-                    batteries.require_level(Level::FOURTEENTH, NEW_TYPES).await
-            {
-                return outcome(refused);
-            }
-            operation.run(&batteries, &name).await
-        })
+        self.operate_with(operation.writes(), async move { operation.run(&batteries, &name).await })
     }
 
     /// Starts to return an item to the front of a queue.
@@ -297,11 +288,6 @@ impl Node {
         }))
     }
 
-    /// Returns whether the cluster is known to have reached level 14.
-    fn has_level_14(&self) -> bool {
-        self.state.shared.has_level_14.load(Ordering::Relaxed)
-    }
-
     /// Returns the data directory and the ports at which the node listens.
     fn resources(&self) -> PyResult<(PathBuf, Vec<u16>)> {
         let handle = self.handle()?;
@@ -370,12 +356,6 @@ impl Node {
         }))
     }
 
-    /// Returns whether an encoded value needs level 14, which the cluster is not known to have
-    /// reached.
-    fn needs_level(&self, value: &[u8]) -> bool {
-        !self.has_level_14() && has_new_types(value)
-    }
-
     fn started(&self) -> PyResult<&Started> {
         self.owner.check()?;
         self.state.started.get().ok_or_else(|| Stopped::new_err("the node has not started"))
@@ -391,8 +371,7 @@ impl Node {
         let (promise, pending) = Promise::of_method(Some(Arc::clone(&method)));
         let call = Call { method, arguments: Bytes::copy_from_slice(arguments) };
         let deadline = Some(Instant::now() + self.state.timeout);
-        let needs_level = kind == Kind::Command && self.needs_level(arguments);
-        let request = Request { call, since, needs_level, deadline, promise };
+        let request = Request { call, since, deadline, promise };
         // After `close`, this drops the promise, which fails the call.
         drop(self.started()?.senders[kind as usize].send(request));
         Ok(pending)

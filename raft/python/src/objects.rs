@@ -57,15 +57,6 @@ impl Operation {
         )
     }
 
-    /// Returns the encoded value that the operation stores, if any.
-    pub fn value(&self) -> Option<&Bytes> {
-        use Operation::*;
-        match self {
-            DictSet(_, value) | DictSetIfAbsent(_, value) | QueuePut([value]) => Some(value),
-            _ => None,
-        }
-    }
-
     pub async fn run(self, batteries: &Batteries, name: &str) -> OperationOutcome {
         use Operation::*;
         let map = || batteries.map::<String, Bytes>(name);

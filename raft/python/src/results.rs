@@ -56,7 +56,7 @@ fn refusal(why: &[u8]) -> OperationOutcome {
     OperationOutcome::Failed(Failure::Unavailable, format!("the call has had no effect: {why}"))
 }
 
-/// Returns the reply to a batch. Older versions expect exceptions to be left out.
+/// Returns the reply to a batch. Below level 14, sessions store it without the exceptions.
 pub fn reply(results: &[Computed], has_exceptions: bool) -> Reply {
     let mut size = 0;
     let encode = |result: &Computed| {

@@ -33,12 +33,9 @@ pub struct Snapshot {
 impl Snapshot {
     /// Checks that all nodes can read the state back, since it will replace the log.
     fn verify(&self, state: &[u8]) -> Result<(), String> {
-        let has_level_14 = self.level >= Level::FOURTEENTH;
-        if !has_level_14 && values::has_new_types(state) {
-            return Err(format!("{} need a higher level; run `raft upgrade`", values::NEW_TYPES));
-        }
+        let marks_defaults = self.level >= Level::FOURTEENTH;
         Python::attach(|py| {
-            values::verify_state(py, state, has_level_14).map_err(|it| it.to_string())
+            values::verify_state(py, state, marks_defaults).map_err(|it| it.to_string())
         })
     }
 }

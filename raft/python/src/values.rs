@@ -41,9 +41,6 @@ const FROZENSET: i8 = 7;
 /// The first of the extension types that hold text, which `_scalars.py` writes and reads.
 const FIRST_TEXT: i8 = 8;
 
-/// Names the types that [`has_new_types`] looks for, for use in error messages.
-pub const NEW_TYPES: &str = "dates, times, decimals, UUIDs, enums, sets, named tuples and models";
-
 /// Maximum nesting of an argument or a result.
 const MAX_DEPTH: usize = 100;
 /// Maximum nesting of the state, which stores arguments inside its own containers.
@@ -94,7 +91,7 @@ pub fn decode<'py>(py: Python<'py>, bytes: &[u8], tolerance: u8) -> PyResult<Bou
     read::value(py, bytes, tolerance, Pace::default())
 }
 
-/// Returns whether an encoded value has a type that nodes below level 14 cannot read.
+/// Returns whether an encoded value has a type that no result may have below level 14.
 #[pyfunction]
 pub fn has_new_types(bytes: &[u8]) -> bool {
     let mut rest = bytes;

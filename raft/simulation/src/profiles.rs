@@ -305,7 +305,8 @@ impl Profile {
                 scenario.interval *= 4; // timed faults would often leave no leader to forward to
             }
             Profile::Upgrade => {
-                let levels = [Level::FIRST, Level::NINTH, Level::TENTH, Level::TWELFTH];
+                let levels =
+                    [Level::FIRST, Level::NINTH, Level::TENTH, Level::TWELFTH, Level::THIRTEENTH];
                 conditions.set_initial_level(levels[random.random_range(0..levels.len())]);
             }
             Profile::Refills => {

@@ -301,8 +301,8 @@ fn replace(context: &mut Context, round: &ProbeRound, leader: &Report, node: Nod
     Verdict::Create(creation, Action::Log(Warn, text))
 }
 
-/// At a lower level, the leader could neither record a new member's role nor fence a lost
-/// directory.
+/// This node could not serve at a lower level, and the oldest levels can neither record a new
+/// member's role nor fence a lost directory.
 fn wait_for_upgrade(leader: &Report) -> Verdict {
     Verdict::Wait(format!(
         "the cluster is at level {}, and this version needs level {}: run `raft upgrade`",

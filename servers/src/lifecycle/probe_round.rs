@@ -151,8 +151,8 @@ impl Context {
 
     /// Exits if a host runs a version that is too old to be understood: that host may lead this
     /// node's cluster or a successor, so its data must not be assumed absent. `own` is the level of
-    /// this node's directory. A cluster at level 13 has left such hosts behind, so they cannot
-    /// block the start.
+    /// this node's directory. A cluster at a level that is served has left such hosts behind, so
+    /// they cannot block the start.
     pub(super) fn refuse_outdated(
         &mut self,
         round: &ProbeRound,

@@ -1,14 +1,9 @@
 //! Requests that the store defers are submitted again, and no others.
 
-use std::sync::atomic::Ordering;
-
-use messages::Level;
 use servers::group::api::Outcome;
 
-use crate::resp_server::{open_at, pipeline, request};
+use crate::resp_server::{open, pipeline, request};
 use crate::waiting::{await_sleepers, next};
-
-const LEVELS: [Level; 2] = [Level::THIRTEENTH, Level::FOURTEENTH];
 
 const SPENT: &str = "ERR the requests before it in this pipeline have replies of more than 17 MiB; \
     not applied, safe to repeat";
@@ -27,46 +22,42 @@ fn a_script_runs_once_whatever_error_it_returns() {
         format!("{SPENT}\r\n\x01"),
         format!("{BEHIND}\r\n\x02"),
     ];
-    for level in LEVELS {
-        let server = open_at(level, |_| {});
-        let mut client = server.connect();
-        client.send(&request(&["function", "load", library]));
-        client.reply();
-        let session = client.text("raft.session open");
-        for (number, error) in (1..).zip(&errors) {
-            let (eval, number) = (["eval", script, "0", error], format!("{number}"));
-            let returned = format!("-{}\r\n", error.replace("\r\n", "  "));
-            let in_session = [&["raft.do", session[1..].trim_end(), &number], &eval[..]].concat();
-            let requests = [
-                (request(&eval), 1),
-                (request(&["fcall", "f", "0", error]), 1),
-                ([pipeline("set a 1"), request(&eval)].concat(), 2),
-                ([pipeline("multi"), request(&eval), pipeline("exec")].concat(), 3),
-                (request(&in_session), 1),
-            ];
-            for (bytes, count) in requests {
-                client.send(&bytes);
-                let last = (0..count).map(|_| client.reply()).last().expect("a reply");
-                assert!(last.ends_with(returned.as_bytes()), "{}", last.escape_ascii());
-                assert_eq!(client.text("getdel runs"), "$1\r\n1\r\n", "{error} at level {level}");
-            }
+    let server = open(|_| {});
+    let mut client = server.connect();
+    client.send(&request(&["function", "load", library]));
+    client.reply();
+    let session = client.text("raft.session open");
+    for (number, error) in (1..).zip(&errors) {
+        let (eval, number) = (["eval", script, "0", error], format!("{number}"));
+        let returned = format!("-{}\r\n", error.replace("\r\n", "  "));
+        let in_session = [&["raft.do", session[1..].trim_end(), &number], &eval[..]].concat();
+        let requests = [
+            (request(&eval), 1),
+            (request(&["fcall", "f", "0", error]), 1),
+            ([pipeline("set a 1"), request(&eval)].concat(), 2),
+            ([pipeline("multi"), request(&eval), pipeline("exec")].concat(), 3),
+            (request(&in_session), 1),
+        ];
+        for (bytes, count) in requests {
+            client.send(&bytes);
+            let last = (0..count).map(|_| client.reply()).last().expect("a reply");
+            assert!(last.ends_with(returned.as_bytes()), "{}", last.escape_ascii());
+            assert_eq!(client.text("getdel runs"), "$1\r\n1\r\n", "{error}");
         }
     }
 }
 
 #[test]
 fn an_error_that_quotes_a_deferral_is_final() {
-    for level in LEVELS {
-        let server = open_at(level, |_| {});
-        let mut client = server.connect();
-        client.send(&request(&["hexpire", "h", "1", BEHIND, "fields", "1", "a"]));
-        assert_eq!(next(&mut client), format!("-ERR unknown argument: {BEHIND}"));
-    }
+    let server = open(|_| {});
+    let mut client = server.connect();
+    client.send(&request(&["hexpire", "h", "1", BEHIND, "fields", "1", "a"]));
+    assert_eq!(next(&mut client), format!("-ERR unknown argument: {BEHIND}"));
 }
 
 /// Sends requests behind reads that use up a batch's limit of replies. Returns their replies.
-fn behind_large_replies(level: Level, lines: &str) -> Vec<String> {
-    let server = open_at(level, |_| {});
+fn behind_large_replies(lines: &str) -> Vec<String> {
+    let server = open(|_| {});
     let mut client = server.connect();
     assert_eq!(client.text("config set maxmemory 32mb"), "+OK\r\n");
     client.call("setrange large 9000000 x");
@@ -87,36 +78,24 @@ fn behind_large_replies(level: Level, lines: &str) -> Vec<String> {
 fn deferred_requests_are_applied_once_and_in_order() {
     let lines =
         "incr n \n eval return(redis.call('incr','n')) 0 \n multi \n incr n \n exec \n get n";
-    for level in LEVELS {
-        assert_eq!(
-            behind_large_replies(level, lines),
-            [":1", ":2", "+OK", "+QUEUED", "*1 :3", "$1 3"]
-        );
-    }
+    assert_eq!(behind_large_replies(lines), [":1", ":2", "+OK", "+QUEUED", "*1 :3", "$1 3"]);
 }
 
 #[test]
-fn a_deferred_script_is_submitted_again_from_level_14_on() {
-    let replies = LEVELS.map(|level| behind_large_replies(level, "eval return(7) 0").remove(0));
-    assert_eq!(replies, [format!("-{SPENT}"), ":7".to_owned()]);
+fn a_deferred_script_is_submitted_again() {
+    assert_eq!(behind_large_replies("eval return(7) 0"), [":7"]);
 }
 
 #[test]
 fn a_session_keeps_a_deferral_as_the_outcome() {
-    for level in LEVELS {
-        let replies =
-            behind_large_replies(level, "raft.do ID 3 incr n \n raft.outcome ID 3 \n get n");
-        assert_eq!(
-            replies,
-            [format!("-{SPENT}"), format!("*2 +applied -{SPENT}"), "$-1".to_owned()]
-        );
-    }
+    let replies = behind_large_replies("raft.do ID 3 incr n \n raft.outcome ID 3 \n get n");
+    assert_eq!(replies, [format!("-{SPENT}"), format!("*2 +applied -{SPENT}"), "$-1".to_owned()]);
 }
 
 #[test]
 fn a_write_that_is_deferred_as_a_whole_is_submitted_again() {
-    let errors = [("", SPENT), ("\x01", SPENT), ("", BEHIND), ("\x02", BEHIND)];
-    let server = open_at(Level::NEWEST, |_| {});
+    let errors = [("\x01", SPENT), ("\x02", BEHIND)];
+    let server = open(|_| {});
     let mut client = server.connect();
     for (count, (mark, error)) in (1..).zip(errors) {
         let replies = vec![format!("-{error}\r\n{mark}").into()];
@@ -127,8 +106,7 @@ fn a_write_that_is_deferred_as_a_whole_is_submitted_again() {
 
 #[test]
 fn a_blocking_command_waits_also_behind_reads_that_a_write_has_overtaken() {
-    let server = open_at(Level::NEWEST, |_| {});
-    server.script.shows_newest_level.store(true, Ordering::SeqCst);
+    let server = open(|_| {});
     let mut client = server.connect();
     let replies = [format!("-{SPENT}\r\n\x01"), "+OK\r\n".to_owned(), "*-1\r\n".to_owned()];
     let replies = replies.map(Into::into).to_vec();

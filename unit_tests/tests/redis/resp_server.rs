@@ -62,8 +62,6 @@ pub struct Script {
     pub is_deaf: AtomicBool,
     /// The node has lost its disk and then its leader, before it had caught up.
     pub is_stranded: AtomicBool,
-    /// The node's status shows the newest level, at which blocking commands share batches.
-    pub shows_newest_level: AtomicBool,
 }
 
 /// A batch as the store received it.
@@ -160,11 +158,8 @@ impl Backend for Fake {
             usage: usage(),
             upgrade: None,
             wrong_clocks: Vec::new(),
-            level: match self.script.shows_newest_level.load(Ordering::SeqCst) {
-                true => Level::NEWEST,
-                // As at a node that is starting. The server must not serve by this level's rules.
-                false => Level::FIRST,
-            },
+            // As at a node that is starting. The server must not serve by this level's rules.
+            level: Level::FIRST,
         }
     }
 
@@ -319,7 +314,6 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         hold: Semaphore::new(0),
         is_deaf: AtomicBool::new(false),
         is_stranded: AtomicBool::new(false),
-        shows_newest_level: AtomicBool::new(false),
     });
     let (stop, stopped) = oneshot::channel();
     let (led, leaders) = unbounded_channel();

@@ -417,28 +417,6 @@ fn the_nodes_password_has_only_the_permissions_of_default() {
 }
 
 #[test]
-fn at_level_13_a_revocation_fails_as_a_whole() {
-    let server = open_at(Level::THIRTEENTH, |it| it.access.password = Password::new("secret"));
-    let refusal = "-ERR unknown command at this cluster's level; not applied: run `raft upgrade`";
-    talk(
-        &mut server.connect(),
-        &format!(
-            "auth secret => +OK
-             acl setuser default resetpass >new => {refusal}
-             auth new => {WRONG}
-             set a 1 => +OK
-             multi => +OK
-             set a 2 => +QUEUED
-             acl setuser default resetpass => +QUEUED
-             exec => {refusal}
-             get a => $1 1
-             acl setuser default off => +OK
-             auth secret => {WRONG}"
-        ),
-    );
-}
-
-#[test]
 fn the_secret_is_bound_by_the_rules_of_default_only_below_level_14() {
     for (level, expected) in [(Level::THIRTEENTH, "-NOPERM"), (Level::FOURTEENTH, "+OK")] {
         let (mut store, mut reply) = (Store::new(), Vec::new());

@@ -124,7 +124,6 @@ fn whatever_gives_a_key_elements_wakes_its_waiter() {
 fn a_pop_shares_a_batch_only_while_a_leader_is_known() {
     for (is_led, commands) in [(true, 2), (false, 1)] {
         let server = open(|_| {});
-        server.script.shows_newest_level.store(true, std::sync::atomic::Ordering::SeqCst);
         let mut client = server.connect();
         client.call("rpush q job");
         server.set_led(is_led);

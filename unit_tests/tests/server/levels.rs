@@ -38,7 +38,7 @@ fn level(bench: &Bench, node: u64) -> Level {
 
 #[test]
 fn a_majority_raises_an_old_level_before_it_serves() {
-    for old in [Level::FIRST, Level::NINTH, Level::TENTH, Level::ELEVENTH, Level::TWELFTH] {
+    for old in [1, 9, 10, 11, 12, 13].map(Level) {
         let mut bench = of_older_program(old);
         bench.stop(1);
         [2, 3].into_iter().for_each(|node| restart_with_this_program(&mut bench, node));
@@ -59,7 +59,7 @@ fn a_majority_raises_an_old_level_before_it_serves() {
 
 #[test]
 fn a_follower_of_an_older_leader_refuses_clients_until_the_level_is_raised() {
-    let mut bench = of_older_program(Level::TWELFTH);
+    let mut bench = of_older_program(Level::THIRTEENTH);
     restart_with_this_program(&mut bench, 2);
     bench.run_for(500);
     let requests = [
@@ -86,7 +86,7 @@ fn the_plain_protocol_stays_at_level_1() {
     assert_eq!(level(&bench, 1), Level::FIRST);
 }
 
-/// Returns a cluster at level 13 whose nodes have just been restarted with this program.
+/// Returns a cluster at the level of the last release, whose nodes have just been restarted with this program.
 fn just_upgraded() -> Bench {
     let auto_upgrade = Some(Micros(1_000 * DELAY_MILLIS));
     let settings = ServerSettings { auto_upgrade, ..ServerSettings::default() };

@@ -4,7 +4,6 @@
 use messages::Level;
 use servers::machine::StateMachine;
 use store::capacity::{Policy, Setting};
-use store::memory_commands::Gauge;
 use store::{Store, arguments, memory_commands, transactions};
 
 use crate::keyspace::{restored_at, upgraded_to};
@@ -157,8 +156,7 @@ fn from_level_13_on_large_writes_evict_for_themselves_instead_of_waiting() {
         let gauge = node.gauge();
         assert!(gauge.used > 110 * MIB && gauge.used <= 117 * MIB && !gauge.is_full(), "{gauge:?}");
     }
-    // A restarted node is at the newest level, which has parameters.
-    assert_eq!(Gauge { parameters: None, ..node.restarted().gauge() }, node.gauge());
+    assert_eq!(node.restarted().gauge(), node.gauge());
 }
 
 #[test]

@@ -161,7 +161,7 @@ fn an_empty_attempt_in_a_pipeline_defers_the_rest_of_its_entry() {
     assert_eq!(run(&mut store, "incr count"), ":1");
     assert_eq!(apply(&mut store, &pop), b"*-1\r\n");
     let deferred = apply(&mut store, &request("incr count"));
-    assert_eq!(Deferral::of(&deferred, false), Some(Deferral::BatchSpent));
+    assert_eq!(Deferral::of(&deferred), Some(Deferral::BatchSpent));
     store.advance(at(2));
     assert_eq!(run(&mut store, "incr count"), ":2");
 }

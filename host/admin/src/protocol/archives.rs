@@ -33,7 +33,8 @@ pub struct ArchiveStatus {
     pub problem: Option<String>,
     /// The last attempt to delete old files has failed.
     pub cannot_delete: bool,
-    /// The highest level whose entries the archiver can read. Version 0.5.0 does not report it.
+    /// The highest level whose entries the archiver can read. A report that 0.5.0 has stored
+    /// lacks it.
     #[serde(default)]
     pub supported_level: u64,
     /// The IDs of the [`Damage`] reports that the range takes into account.
@@ -95,7 +96,7 @@ pub struct DrillReport {
     pub cluster: String,
     /// The place or file that was restored, as the user has named it.
     pub drilled: String,
-    /// Its absolute path, with the host if it is local. Version 0.5.0 does not report it.
+    /// Its absolute path, with the host if it is local. A result that 0.5.0 has stored lacks it.
     pub place: Option<String>,
     /// Likewise the place that contains it, if it is one archive or one scheduled backup.
     pub parent: Option<String>,

@@ -108,7 +108,7 @@ pub(crate) fn promotion_problem(learner: &str, why: &str) -> String {
 }
 
 /// Puts the reason why a learner waits into words.
-pub(crate) fn explain(obstacle: &PromotionObstacle, name: impl Fn(NodeId) -> String) -> String {
+fn explain(obstacle: &PromotionObstacle, name: impl Fn(NodeId) -> String) -> String {
     match obstacle {
         PromotionObstacle::Weakens(weakening) => describe_weakening(weakening, name),
         PromotionObstacle::WitnessRule(rule) => (*rule).to_owned(),

@@ -30,7 +30,8 @@ pub struct State {
     /// The cluster as the node sees it.
     pub status: ClusterStatus,
     /// The names of the nodes with which it may take over, its own included. Only the command of
-    /// 0.5.0 needs them: it refuses a reply without this field.
+    /// 0.6.0 needs them: it refuses a reply without this field.
+    #[serde(default)]
     pub(crate) heirs: BTreeSet<String>,
     /// The clusters that its own has replaced.
     pub(crate) superseded: BTreeSet<Id>,
@@ -64,13 +65,9 @@ pub(crate) struct Details {
     pub(crate) clock_us: u64,
     pub(crate) free_bytes: Option<u64>,
     pub(crate) size_bytes: u64,
-    #[serde(default)]
     pub(crate) kind: String,
-    #[serde(default)]
     pub(crate) sites: Sites,
-    #[serde(default)]
     pub(crate) uploads: Option<Uploads>,
-    #[serde(default)]
     pub(crate) unknown_callers: Vec<(Id, String)>,
 }
 
@@ -176,7 +173,8 @@ mod tests {
             "settled": false, "marks": {},
             "details": {
                 "groups": [["a"], ["d"]], "standbys": [], "witnesses": [], "listed": {},
-                "serves": false, "supported_level": 13, "clock_us": 0, "size_bytes": 0,
+                "serves": false, "supported_level": 14, "clock_us": 0, "size_bytes": 0,
+                "kind": "data", "sites": [[], []], "unknown_callers": [],
             },
         });
         let state: State = serde_json::from_value(state).unwrap();

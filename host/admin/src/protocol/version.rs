@@ -6,7 +6,7 @@ use std::fmt;
 use console::exit::{self, Failure};
 use serde_json::Value;
 
-/// A node that runs a version before 0.5.0.
+/// A node that runs a version before 0.6.0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outdated {
     address: String,
@@ -16,8 +16,8 @@ pub struct Outdated {
 /// a cluster passes, such as the offer of a node with an empty directory.
 pub fn check(address: &str, json: &[u8]) -> Result<(), Outdated> {
     let reply: Value = serde_json::from_slice(json).unwrap_or_default();
-    // Not every status names its program, but all since 0.5.0 have this key.
-    if reply["cluster"].is_string() && reply["lifecycle"]["takeover"].is_null() {
+    // Not every status names its program, but all since 0.6.0 have this key.
+    if reply["cluster"].is_string() && reply["settings"].is_null() {
         return Err(Outdated { address: address.to_owned() });
     }
     Ok(())
@@ -27,7 +27,7 @@ impl fmt::Display for Outdated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the node at {} runs a version before 0.5.0, which this version cannot work with. Stop \
+            "the node at {} runs a version before 0.6.0, which this version cannot work with. Stop \
              all nodes of its cluster, then start them with this version; their data is kept",
             self.address
         )

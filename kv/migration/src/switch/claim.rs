@@ -16,7 +16,7 @@ use store::link::CLAIMED;
 
 use super::operator::Operator;
 use crate::inventory::RaftCluster;
-use crate::link::{Error, LEVEL_TOO_LOW, Link};
+use crate::link::{Error, Link};
 
 /// Time for which a claim outlasts its last renewal.
 const LEASE: Duration = Duration::from_secs(5);
@@ -30,8 +30,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 /// dropped.
 pub struct Claim {
     ours: RaftCluster,
-    /// `None` if the cluster is too old to record a claim.
-    lease: Option<Arc<Lease>>,
+    lease: Arc<Lease>,
     /// Ends the renewals when it is dropped.
     _renewals: Sender<()>,
 }
@@ -62,11 +61,6 @@ impl Lease {
     }
 }
 
-/// Returns whether a refusal comes from an older node, or from a cluster that has not been upgraded.
-fn is_too_old(refusal: &str) -> bool {
-    refusal.starts_with("unknown subcommand") || refusal.contains(LEVEL_TOO_LOW)
-}
-
 /// Returns the seconds for which another switch still holds the link, if the refusal says so.
 fn seconds_left(refusal: &str) -> Option<u64> {
     refusal.strip_prefix(CLAIMED)?.strip_suffix(" s")?.rsplit(' ').next()?.parse().ok()
@@ -84,10 +78,6 @@ impl Claim {
             let asked = Instant::now();
             match link.switch_step(&token, &["CLAIM", &LEASE.as_millis().to_string()]) {
                 Ok(()) => break asked + LEASE,
-                Err(Error::Refused(why)) if is_too_old(&why) => {
-                    say("Until `raft upgrade`, the cluster cannot keep out a second raft switch.");
-                    return Ok(Claim { ours: ours.clone(), lease: None, _renewals: renewals });
-                }
                 Err(Error::Refused(why)) => {
                     let Some(seconds) = seconds_left(&why) else {
                         return Err(Error::Refused(why).into());
@@ -115,37 +105,35 @@ impl Claim {
                 let _ = renewed.renew(&mut link); // `confirm` reports a lost claim
             }
         });
-        Ok(Claim { ours: ours.clone(), lease: Some(lease), _renewals: renewals })
+        Ok(Claim { ours: ours.clone(), lease, _renewals: renewals })
     }
 
     /// Returns a link whose fence and end take effect only under this claim.
     pub fn link(&self, cluster: Cluster) -> Link {
-        Link::new(cluster).with_switch_token(self.lease.as_ref().map(|lease| lease.token.clone()))
+        Link::new(cluster).with_switch_token(self.lease.token.clone())
     }
 
     /// Extends the lease to cover a pause of writes, so that the fence can be lifted even if the
     /// cluster is unreachable.
     pub fn extend_over(&self, pause: Duration) -> anyhow::Result<()> {
-        let Some(lease) = &self.lease else { return Ok(()) };
-        lease.period().length = pause + LEASE;
-        Ok(lease.renew(&mut Link::new(self.ours.cluster()?))?)
+        self.lease.period().length = pause + LEASE;
+        Ok(self.lease.renew(&mut Link::new(self.ours.cluster()?))?)
     }
 
     /// Fails if another switch may have claimed the link. Asks the cluster only if the lease has run out.
     pub fn confirm(&self) -> anyhow::Result<()> {
-        match &self.lease {
-            Some(lease) if Instant::now() + MARGIN > lease.period().until => {
-                Ok(lease.renew(&mut Link::without_retries(self.ours.cluster()?))?)
-            }
-            _ => Ok(()),
+        if Instant::now() + MARGIN > self.lease.period().until {
+            self.lease.renew(&mut Link::without_retries(self.ours.cluster()?))?;
         }
+        Ok(())
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        if let (Some(lease), Ok(cluster)) = (&self.lease, self.ours.cluster()) {
-            let _ = Link::without_retries(cluster).switch_step(&lease.token, &["RELEASE"]); // or it expires
+        if let Ok(cluster) = self.ours.cluster() {
+            // If this fails, the claim expires.
+            let _ = Link::without_retries(cluster).switch_step(&self.lease.token, &["RELEASE"]);
         }
     }
 }

@@ -53,7 +53,7 @@ pub async fn run_query(
 pub async fn refresh_local_gauge(server: &RedisServer, backend: &impl Backend) {
     let reply = run_query(memory_commands::GAUGE_QUERY, Some(ANY_STALENESS), server, backend).await;
     if let Some(gauge) = reply.and_then(|reply| Gauge::decode(&reply)) {
-        gauge.parameters.iter().for_each(|parameters| server.apply_cluster_parameters(parameters));
+        server.apply_cluster_parameters(&gauge.parameters);
         server.link.update(&gauge, (server.settings.clock)(), (server.settings.wall)());
         server.memory.update_gauge(gauge, (server.settings.clock)());
     }
@@ -74,7 +74,7 @@ pub async fn read_gauge(server: &RedisServer, backend: &impl Backend) -> Result<
         submit(Operation::Query(memory_commands::GAUGE_QUERY.into()), None, server, backend).await;
     let Outcome::Done { replies, .. } = &outcome else { return Err(outcome) };
     let gauge = replies.first().and_then(|reply| Gauge::decode(reply)).ok_or(Outcome::Busy)?;
-    gauge.parameters.iter().for_each(|parameters| server.apply_cluster_parameters(parameters));
+    server.apply_cluster_parameters(&gauge.parameters);
     Ok(gauge)
 }
 
@@ -215,8 +215,7 @@ async fn parameter_report_update(
     has_report: bool,
 ) -> Option<Vec<u8>> {
     let (node, own) = (status.id, server.configured_parameters());
-    let is_outdated =
-        |gauge: Gauge| gauge.parameters.is_some_and(|it| it.configured.get(&node) != Some(&own));
+    let is_outdated = |gauge: Gauge| gauge.parameters.configured.get(&node) != Some(&own);
     let may_be_outdated =
         status.membership.is_member(node) && (has_report || is_outdated(server.memory.gauge()));
     (may_be_outdated && is_outdated(read_gauge_if_leader_known(server, backend).await?)).then(

@@ -24,9 +24,9 @@ pub async fn sync_on_witness(server: &RedisServer, backend: &impl Backend) {
         let batch = Batch { arrived: (server.settings.clock)(), operations, stale: None };
         if server.is_leader_known()
             && let Outcome::Done { replies, .. } = backend.ask_leader(batch).await
-            && let Some(parameters) = replies.first().and_then(|it| Gauge::decode(it)?.parameters)
+            && let Some(gauge) = replies.first().and_then(|it| Gauge::decode(it))
         {
-            server.apply_cluster_parameters(&parameters);
+            server.apply_cluster_parameters(&gauge.parameters);
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use messages::{Level, NodeId, Operation};
+use messages::{NodeId, Operation};
 use servers::group::api::Batch;
 use servers::os::lazy_timer;
 use store::password_reports;
@@ -36,9 +36,7 @@ pub async fn keep_password_reported(server: &RedisServer, backend: &impl Backend
         if !was_recorded || recorded.holders.contains(&status.id) {
             wanted.report(status.id, access_control.has_password(), &members);
         }
-        let may_report = status.level >= Level::FOURTEENTH
-            && status.leader.is_some()
-            && members.contains(&status.id);
+        let may_report = status.leader.is_some() && members.contains(&status.id);
         if may_report && wanted != *recorded {
             let report =
                 password_reports::command(status.id, access_control.has_password(), &members);

@@ -17,24 +17,17 @@ use crate::server::access::{self, AccessControl};
 /// The rule with which an `ACL SETUSER default` leaves the nodes' `client.password` as it is.
 pub const KEEP_NODE_PASSWORD: &[u8] = b"keepnodepass";
 
-/// A request that changes users, in the form in which it is written to the log.
-pub struct RewrittenRequest {
-    pub request: Vec<u8>,
-    /// The cluster level that the request's rules need.
-    pub level: Level,
-}
-
 /// Hashes the passwords in a request that changes users, and appends its effect on the password of
 /// the node with this `access_control`. The error is the encoded reply.
 pub fn rewrite_for_log(
     target: RouteTarget,
     request: &[u8],
     access_control: Option<&AccessControl>,
-) -> Result<RewrittenRequest, Vec<u8>> {
+) -> Result<Vec<u8>, Vec<u8>> {
     let Some(setuser) =
         target.required_claims(request).find(|attempt| attempt.name == "acl|setuser")
     else {
-        return Ok(RewrittenRequest { request: request.to_vec(), level: Level::FIRST });
+        return Ok(request.to_vec());
     };
     let (all, mut rules, mut error) =
         (Arguments::decode_unchecked(request), setuser.arguments, Vec::new());
@@ -77,9 +70,8 @@ pub fn rewrite_for_log(
     let mut rules = words.split_off(before);
     let addition = access_control
         .and_then(|access_control| effect_on_node_passwords(&mut rules, access_control));
-    let level = if addition.is_some() { Level::FOURTEENTH } else { Level::FIRST };
     let words = words.iter().chain(&rules).map(Vec::as_slice).chain(addition);
-    Ok(RewrittenRequest { request: arguments::encode(Vec::from_iter(words)), level })
+    Ok(arguments::encode(Vec::from_iter(words)))
 }
 
 /// Returns the extra word that tells the store how rules for `default` affect the nodes' passwords.

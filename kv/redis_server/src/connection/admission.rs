@@ -9,7 +9,7 @@ use store::arguments::Arguments;
 use store::users::Refusal;
 use store::{MAX_UNSTAGED, OUT_OF_MEMORY, rows as stored};
 
-use super::acl_rules::{self, RewrittenRequest};
+use super::acl_rules;
 use super::size_limit::SizeLimit;
 use super::transactions::{TRANSACTION_TOO_LONG, Transactions};
 use super::{audit, routing};
@@ -139,12 +139,11 @@ impl Admission {
             }
             _ => Ok(None),
         };
-        transactions.scope.level = Level::FIRST;
         match replacement {
             Ok(None) => {}
-            Ok(Some(RewrittenRequest { request, level })) => {
+            Ok(Some(request)) => {
                 login.keep_anonymous_access();
-                (target, transactions.scope.level) = (classify(&request), level);
+                target = classify(&request);
                 bytes.splice(begin.., request);
             }
             Err(mut error) => {

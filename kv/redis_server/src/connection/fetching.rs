@@ -67,7 +67,7 @@ impl<B: Backend> Connection<B> {
             None
         } else {
             match memory_limit::read_gauge(server, backend).await {
-                Ok(gauge) => gauge.parameters.is_none().then_some(LocalOnlyReason::LevelTooLow),
+                Ok(_) => None,
                 Err(refusal @ Outcome::Refused(NodeRefusal::Witness)) => {
                     return (Some(refusal), None);
                 }

@@ -341,7 +341,7 @@ impl Pipeline {
     }
 
     /// Returns whether the batch is one store command that may share a log entry with others.
-    /// Scripts and dangerous commands may not: at level 13 a deferred script is not resubmitted,
+    /// Scripts and dangerous commands may not: the scripts of one entry share a limit of steps,
     /// and point-in-time recovery may have to stop right before a `FLUSHALL`.
     #[inline]
     pub fn is_mergeable(&self) -> bool {

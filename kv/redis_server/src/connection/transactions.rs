@@ -240,7 +240,7 @@ impl Transactions {
             || matches!(target, RouteTarget::Server(command) if command.ends_batch());
         let target =
             if open.has_invalid_database { RouteTarget::FixedReply(NO_DATABASE) } else { target };
-        (open.after.user, open.after.level) = (self.scope.user, self.scope.level);
+        open.after.user = self.scope.user;
         open.bytes.extend_from_slice(request);
         open.queued.push((open.bytes.len(), target, open.after));
         RouteTarget::FixedReply(QUEUED)

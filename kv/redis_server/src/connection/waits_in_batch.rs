@@ -1,8 +1,6 @@
 //! Decides which blocking commands and `WAIT`s of a pipeline are tried within their batch. Most of
 //! them need not wait, and each would otherwise take a round of replication of its own.
 
-use messages::Level;
-
 use super::{Connection, monitors, pauses};
 use crate::backend::Backend;
 
@@ -36,8 +34,7 @@ impl<B: Backend> Connection<B> {
         // Monitors would be shown the requests after an empty attempt twice, and the
         // invalidations for a client that tracks keys would be held back for the whole wait.
         // Without a leader the batch would wait, and then pop even if its client has left.
-        let may_try = self.backend.status().level >= Level::FOURTEENTH
-            && !monitors::any_connected(server)
+        let may_try = !monitors::any_connected(server)
             && !self.is_tracking()
             && server.is_leader_known()
             && !self.input.is_closed();

@@ -224,7 +224,7 @@ pub(crate) struct ClusterChanges {
     store_commands: Vec<Vec<u8>>,
     /// The names of the store parameters that are set.
     names: Vec<&'static str>,
-    /// The parameters that the nodes' servers share from level 14 on.
+    /// The parameters that the nodes' servers share.
     pub shared: Values,
 }
 

@@ -6,7 +6,6 @@ use messages::Level;
 use crate::keyspace::meter::Meter;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::protocol::deferral::BATCH_EXHAUSTED_ERROR;
 use crate::protocol::error::{Error, Result};
 use crate::protocol::glob;
 
@@ -120,8 +119,8 @@ impl View<'_> {
             false if request.is_blocked && request.is_applying => "are blocked".to_owned(),
             false => return Ok(()),
         };
-        let [beginning, end] = BATCH_EXHAUSTED_ERROR;
-        Err(format!("{beginning} {reason}{end}").into())
+        let error = "ERR the requests before it in this pipeline";
+        Err(format!("{error} {reason}; not applied, safe to repeat").into())
     }
 
     /// Returns whether commands pay for the part of a value that they visit, and not for all of it.

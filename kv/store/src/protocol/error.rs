@@ -2,8 +2,6 @@
 
 use std::borrow::Cow;
 
-use crate::protocol::deferral::EVICTION_IS_BEHIND;
-
 /// The text of an error reply, which begins with a code such as `ERR`. It may quote a client's
 /// bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +28,9 @@ impl Error {
     }
 
     pub fn eviction_behind() -> Error {
-        Error { cause: Cause::EvictionBehind, ..EVICTION_IS_BEHIND.into() }
+        let text =
+            "OOM command not allowed until more keys are evicted; not applied, safe to repeat";
+        Error { cause: Cause::EvictionBehind, ..text.into() }
     }
 
     pub fn is_limit(&self) -> bool {

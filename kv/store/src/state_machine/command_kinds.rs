@@ -35,7 +35,7 @@ pub fn is_refusal(reply: &[u8]) -> bool {
     const ERRORS: [&str; 5] = ["NOSCRIPT", "ERR Function not found", "OOM", "NOPERM", "EXECABORT"];
     reply.strip_prefix(b"-").is_some_and(|error| {
         ERRORS.iter().any(|start| error.starts_with(start.as_bytes()))
-            || Deferral::of(reply, false).is_some()
+            || Deferral::of(reply).is_some()
     })
 }
 

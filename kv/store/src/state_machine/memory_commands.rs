@@ -18,7 +18,7 @@ const MEMORY: &[u8] = b"raft.memory";
 const PRESSURE: &[u8] = b"raft.pressure";
 const TOUCH: &[u8] = b"raft.touch";
 pub(super) const UNTRACKED_QUERY: &[u8] = b"raft.untouching";
-/// The word that encodes [`Gauge::can_evict`]. Older versions ignore it and all words after it.
+/// The word that encodes [`Gauge::can_evict`].
 const CAN_EVICT: &[u8] = b"evicts";
 /// Precede [`Gauge::evictable`] and [`Gauge::parameters`].
 const EVICTABLE: &[u8] = b"evictable";
@@ -113,12 +113,12 @@ pub struct Gauge {
     pub link: Status,
     /// When the link last received data, in milliseconds since the UNIX epoch.
     pub fed_at: Option<u64>,
-    /// Whether there is a key that the policy may evict. Nodes before 0.5.0 do not report it.
+    /// Whether there is a key that the policy may evict.
     pub can_evict: bool,
-    /// The part of `used` that the policy may evict. Nodes before 0.6.0 do not report it.
+    /// The part of `used` that the policy may evict.
     pub evictable: u64,
-    /// The parameters of the nodes' servers, from level 14 on.
-    pub parameters: Option<Parameters>,
+    /// The parameters of the nodes' servers.
+    pub parameters: Parameters,
 }
 
 impl Gauge {
@@ -144,12 +144,10 @@ impl Gauge {
         let mut capacity = Arguments::decode(rest.next()?)?.strip_name(capacity::MARK)?;
         let (capacity, link) = (Capacity::take(&mut capacity)?, Status::parse(&mut rest)?);
         let after = |mark: &[u8]| rest.clone().skip_while(|word| *word != mark).nth(1);
-        let parameters = after(PARAMETERS).and_then(|word| {
-            Parameters::take(&mut Arguments::decode(word)?.strip_name(parameters::MARK)?)
-        });
+        let mut parameters = Arguments::decode(after(PARAMETERS)?)?.strip_name(parameters::MARK)?;
         Some(Gauge {
-            evictable: after(EVICTABLE).and_then(capacity::parse_decimal).unwrap_or(0),
-            parameters,
+            evictable: capacity::parse_decimal(after(EVICTABLE)?)?,
+            parameters: Parameters::take(&mut parameters)?,
             used,
             capacity,
             notifications: telling,
@@ -169,9 +167,7 @@ pub(super) fn put_gauge(store: &Store, reply: &mut Vec<u8>) {
     let can_evict = store.can_evict().then(|| CAN_EVICT.to_vec());
     let mut words = Vec::from_iter(store.state.link.words().into_iter().chain(can_evict));
     words.extend([EVICTABLE.to_vec(), capacity::encode_decimal(store.evictable() as u64)]);
-    if store.state.level >= Level::FOURTEENTH {
-        words.extend([PARAMETERS.to_vec(), store.state.parameters.encode()]);
-    }
+    words.extend([PARAMETERS.to_vec(), store.state.parameters.encode()]);
     reply.extend(encode(&store.state.capacity.encode(), words));
 }
 

@@ -12,7 +12,6 @@ use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::categories::{FAST, TRANSACTION};
-use crate::protocol::deferral::DISCARDED;
 use crate::protocol::error::Error;
 use crate::protocol::key_uses::WATCHED;
 use crate::protocol::reply;
@@ -174,7 +173,7 @@ fn abort_if_over_limit(view: View, held: usize, begin: usize, reply: &mut Vec<u8
 
 fn discard(reason: &Error, begin: usize, reply: &mut Vec<u8>) {
     reply.truncate(begin);
-    let text = [DISCARDED.as_bytes(), reason.text()].concat();
+    let text = [b"EXECABORT Transaction discarded because of: ", reason.text()].concat();
     reply::error_bytes(reply, &text);
 }
 

@@ -240,20 +240,9 @@ fn count_keys(cluster: &mut Cluster) -> Option<u64> {
 /// client.
 pub fn add_users(cluster: &mut Cluster, users: &Users) -> Result<(), String> {
     // The `reset` in each request must not lock out the clients that use the nodes' password.
-    let keep = files::KEEP_NODE_PASSWORD;
-    match set_users(cluster, users, Some(keep)) {
-        // A node of 0.5.0 does not know this rule, and keeps its password anyway.
-        Err(error) if error.contains(&format!("modifier '{}'", keep.escape_ascii())) => {
-            cluster.call(&["DISCARD"]).map_err(|error| error.to_string())?;
-            set_users(cluster, users, None)
-        }
-        result => result,
-    }
-}
-
-fn set_users(cluster: &mut Cluster, users: &Users, last_rule: Option<&[u8]>) -> Result<(), String> {
+    let keep = [files::KEEP_NODE_PASSWORD];
     let each = users.requests.iter();
-    let each = each.map(|it| Vec::from_iter(Arguments::decode_unchecked(it).chain(last_rule)));
+    let each = each.map(|it| Vec::from_iter(Arguments::decode_unchecked(it).chain(keep)));
     for words in [vec![&b"MULTI"[..]]].into_iter().chain(each).chain([vec![&b"EXEC"[..]]]) {
         let replies = match cluster.call(&words).map_err(|error| error.to_string())? {
             Reply::Array(replies) => replies,

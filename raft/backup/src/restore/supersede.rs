@@ -89,7 +89,8 @@ pub fn find(content: &Content, restoring: &RestoreContext) -> Result<OldCluster,
         let obstacle = match (host, reply) {
             (Some(host), _) if !clusters.contains(&host.cluster) => continue,
             (Some(host), _) if host.takeover_state.successor_of(host.cluster).is_some() => continue,
-            (Some(host), _) => host.uploads.is_none().then(|| "runs an older version".to_owned()),
+            (Some(_), _) => None,
+            (None, Ok(_)) if is_outdated(address) => Some("runs an older version".to_owned()),
             (None, Ok(_) | Err(Unanswered::Empty(_))) => continue,
             (None, Err(why @ Unanswered::Denied { .. })) => {
                 Some(format!("refuses this host's credentials ({why})"))
@@ -108,4 +109,8 @@ pub fn find(content: &Content, restoring: &RestoreContext) -> Result<OldCluster,
         notes.push(format!("the old node at {address} serves until the restored cluster starts"));
     }
     Ok(OldCluster { clusters, hosts, notes })
+}
+
+fn is_outdated(address: &str) -> bool {
+    matches!(login::dialer().status(address, TIMEOUT), Err(Unanswered::Outdated(_)))
 }

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use messages::{Level, Operation};
+use messages::Operation;
 use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 use tokio::sync::Semaphore;
@@ -70,8 +69,6 @@ struct ClientState {
     route: Route,
     /// The route to this node's own replica.
     local: Route,
-    /// A level that the cluster is known to have reached.
-    level: AtomicU64,
     undos: UndoTasks,
     writes: Semaphore,
     /// Sessions and the times of their last use, oldest first.
@@ -88,7 +85,6 @@ impl Batteries {
         let shared = ClientState {
             route: node.route(Placement::Anywhere),
             local: node.route(Placement::Here),
-            level: AtomicU64::new(0),
             undos: node.undos.clone(),
             writes: Semaphore::new(MAX_CONCURRENT_WRITES),
             idle_sessions: Mutex::default(),
@@ -115,28 +111,6 @@ impl Batteries {
         query: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static,
     ) -> Batteries {
         Batteries { direct_reads: Some(DirectReads(Arc::new(query))), ..self }
-    }
-
-    /// Succeeds if the cluster has reached `level`, so that all members understand the features of
-    /// that level. The error message names `feature`, which must be a plural noun.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`] if the level is lower, or if the cluster is unavailable.
-    pub async fn require_level(&self, level: Level, feature: &str) -> Result<(), Error> {
-        let (known, needed) = (&self.shared.level, level.0);
-        if known.load(Ordering::Relaxed) < needed {
-            self.catch_up().await?;
-            let reached = self.node().await?.published().status().level;
-            known.fetch_max(reached.0, Ordering::Relaxed);
-            if reached < level {
-                return Err(Error::Unavailable(format!(
-                    "{feature} need level {needed}, and the cluster is at level {}; upgrade all \
-                     nodes, and run `raft upgrade`",
-                    reached.0
-                )));
-            }
-        }
-        Ok(())
     }
 
     pub(super) fn retry_timeout(&self) -> Duration {

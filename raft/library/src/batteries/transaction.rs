@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use messages::Level;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::handle::{Handle, micros};
@@ -210,7 +209,6 @@ impl Transaction {
             lock.wait_for(batteries.retry_timeout(), is_gone).await?;
         }
         batteries.catch_up().await?;
-        batteries.require_level(Level::FOURTEENTH, "transactions").await?;
         self.attempt = Attempt::new();
         Ok(())
     }

@@ -87,8 +87,10 @@ async fn a_cluster_at_level_1_keeps_its_data_and_rises() {
     nodes.push(site.start(2, builder(&site)).await);
     for node in &nodes {
         assert_eq!(read(node).await, "old+");
-        wait_until("the rise", async || node.status().filter(|it| it.level >= Level::THIRTEENTH))
-            .await;
+        wait_until("the rise", async || {
+            node.status().filter(|it| it.level >= Level::OLDEST_SERVED)
+        })
+        .await;
     }
 }
 

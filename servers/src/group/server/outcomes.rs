@@ -249,7 +249,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Replaces the commands of a forwarded batch that this program cannot read with refusals.
     pub(super) fn refuse_unreadable(&self, operations: &mut [Operation]) {
-        if self.applier.level() < Level::FOURTEENTH || self.verifier().is_none() {
+        if self.verifier().is_none() {
             return;
         }
         for operation in operations {

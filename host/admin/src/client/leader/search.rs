@@ -121,10 +121,6 @@ impl Dialer {
     ) -> Result<ClusterStatus, Option<String>> {
         match self.call(address, timeout, &LEADER_STATUS) {
             Ok(Reply::Bulk(json)) => serde_json::from_slice(&json).or(Err(None)),
-            Ok(Reply::Error(error)) if error.starts_with("ERR ") => Err(Some(format!(
-                "the node at {address} is too old to forward requests, so the leader must be \
-                 reachable from this host"
-            ))),
             Ok(Reply::Error(error)) => Err(Some(format!("the node at {address} says: {error}"))),
             Ok(_) | Err(_) => Err(None),
         }

@@ -133,17 +133,11 @@ impl Plan {
     /// Returns why the member that is to become a voter stays a learner, although it has caught up.
     pub fn promotion_problem(&self, status: &ClusterStatus) -> Option<String> {
         let new = self.new_voter(status).filter(|it| !is_silent(it) && !status.changing)?;
-        let told = status.health.as_ref().and_then(|it| it.waiting_learners.get(&new.name));
-        // A leader of version 0.5 tells no reason.
-        let why = told.cloned().or_else(|| {
-            let (situation, voters) = self.situation_and_voters(status);
-            let obstacle = situation.promotion_obstacle(&voters)?;
-            Some(health::explain(&obstacle, |node| name_of(status, node)))
-        })?;
+        let why = status.health.as_ref()?.waiting_learners.get(&new.name)?;
         Some(format!(
             "{}. It stays a learner, and is promoted when that changes. If a node is lost, use \
              `raft member replace`",
-            health::promotion_problem(&new.name, &why)
+            health::promotion_problem(&new.name, why)
         ))
     }
 

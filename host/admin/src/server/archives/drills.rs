@@ -45,7 +45,7 @@ fn name(report: &DrillReport) -> &str {
     report.place.as_ref().unwrap_or(&report.drilled)
 }
 
-/// Drills of 0.5.0 report only the name that the user has typed.
+/// A result that 0.5.0 has stored has only the name that the user has typed.
 fn is_same_place(one: &DrillReport, other: &DrillReport) -> bool {
     match one.place.as_ref().zip(other.place.as_ref()) {
         Some((one, other)) => one == other,

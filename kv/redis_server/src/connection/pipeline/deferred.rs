@@ -1,12 +1,10 @@
 //! Finds the requests of a batch that the node or the store has left for later.
 
 use bytes::Bytes;
-use store::categories::SCRIPTING;
 use store::{Deferral, blocking_queries};
 
 use super::{PendingRequest, Pipeline};
 use crate::connection::request_kinds::RequestKind;
-use crate::route_target::RouteTarget;
 
 /// Why a request in a batch has had no effect, and must be submitted again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,8 +79,6 @@ impl PendingRequest {
         if self.may_wait && blocking_queries::is_nil(reply) {
             return Some(Postponed::MustWait);
         }
-        // In a transaction, what a script returns is an element of the reply.
-        let is_script = matches!(self.target, RouteTarget::Store(row) if row.listed_categories.intersects(SCRIPTING));
-        Deferral::of(reply, is_script).map(Postponed::Deferred)
+        Deferral::of(reply).map(Postponed::Deferred)
     }
 }

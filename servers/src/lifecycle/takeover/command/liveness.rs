@@ -77,9 +77,7 @@ impl View<'_> {
 /// Returns a leader that any of these nodes follows, and that node. The command may not reach the
 /// leader itself.
 pub(super) fn followed_leader<'a>(
-    hosts: impl Iterator<Item = &'a Host>,
+    mut hosts: impl Iterator<Item = &'a Host>,
 ) -> Option<(&'a str, &'a str)> {
-    // A learner of version 0.5.0, which takes no uploads, never forgets its leader.
-    let mut hosts = hosts.filter(|it| it.uploads.is_some() || it.role() != Some(Role::Other));
     hosts.find_map(|host| Some((host.leader.as_deref()?, host.name())))
 }

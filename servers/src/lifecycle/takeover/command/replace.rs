@@ -224,8 +224,8 @@ impl<'a> View<'a> {
     ) -> Result<(), String> {
         if let Some(host) = hosts.iter().find(|host| host.uploads.is_none()) {
             return Err(format!(
-                "node {} cannot be sent a state, since it runs an older version or an embedded \
-                 application. See \"Restore host by host\" in docs/restoring.md",
+                "node {} cannot be sent a state, since it runs an embedded application. See \
+                 \"Restore host by host\" in docs/restoring.md",
                 host.name()
             ));
         }

@@ -262,12 +262,11 @@ fn a_forced_takeover_is_refused_while_the_first_site_may_work_or_has_newer_write
     let follows: Change = |host| host.leader = Some("x".into());
     let is_newer: Change = |host| host.last.index = LogIndex(10);
     type Names = &'static [&'static str];
-    let cases: [(Names, Change, Names, Option<&str>); 9] = [
+    let cases: [(Names, Change, Names, Option<&str>); 8] = [
         (&["y"], |_| {}, &[], None),
         (&["y"], follows, &[], Some("node x is still the leader")),
         (&["y"], follows, &["x", "y"], Some("node x is still the leader")),
         (&["learner"], follows, &[], Some("node x is still the leader")),
-        (&["learner"], |it| (it.leader, it.uploads) = (Some("x".into()), None), &[], None),
         (&["y", "z"], |_| {}, &[], Some("a majority of the voters is running (y, z)")),
         (&["y", "z"], |host| host.last = LogPosition::ZERO, &[], None),
         (&["y"], is_newer, &[], Some("node y is running, and has newer writes")),
@@ -282,7 +281,7 @@ fn a_forced_takeover_is_refused_while_the_first_site_may_work_or_has_newer_write
         }
         for name in names {
             let mut host = hosts[0].clone();
-            (host.contact.name, host.uploads) = (name.to_string(), Some(BTreeSet::new()));
+            host.contact.name = name.to_string();
             change(&mut host);
             hosts.push(host);
         }
