@@ -5,7 +5,7 @@
 use std::fmt;
 
 use crate::outcomes::Fitness;
-use crate::{LogIndex, LogTime, NodeId};
+use crate::{LogIndex, NodeId};
 
 /// How thoroughly a consistency check examines a node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,12 +56,13 @@ pub enum DataCondition {
 /// Whether a node agrees that the cluster raises its level by itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum UpgradeConsent {
-    /// The node has nothing to say: it does not know the log time yet, or the log already has the
-    /// highest level that it supports.
+    /// The node has nothing to say: its log is at a level that it does not serve, or already at the
+    /// highest that it supports.
     #[default]
     Unknown,
-    /// The node agrees from this log time on.
-    From(LogTime),
+    /// The node agrees once it has run for this many more microseconds. This is not a point in
+    /// time, which would also be reached while the node is off.
+    After(u64),
     /// The node's configuration turns automatic upgrades off.
     HeldBySetting,
     /// An archiver of an older version reports to the node.

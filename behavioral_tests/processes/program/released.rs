@@ -276,3 +276,29 @@ fn a_cluster_of_level_13_logs_parameters_from_its_first_request_on() {
     ask(&mut operator, &["DBSIZE"]);
     assert_eq!(value(&mut operator, "timeout"), bulk("300"));
 }
+
+#[test]
+#[ignore = "needs the newest released program in $RELEASED_RAFT"]
+fn a_rollback_starts_the_wait_for_the_upgrade_again() {
+    let released = std::env::var("RELEASED_RAFT").expect("$RELEASED_RAFT");
+    let version = versions().into_iter().find(|path| path.ends_with("0c02839d")).expect("0.6.0");
+    let (directory, ports) = (tempfile::tempdir().unwrap(), Ports::claim(1).unwrap());
+    let (file, address) = (restore(&version, directory.path(), &ports), ports.address(0));
+    let seconds_left = || {
+        let status = raft().args(["status", "-o", "json", "--at", &address.to_string()]).output();
+        let status: serde_json::Value = serde_json::from_slice(&status.ok()?.stdout).ok()?;
+        status["upgrade"]["in_seconds"].as_u64()
+    };
+    let mut node = serve(&file, address);
+    let left = await_some("run time", || seconds_left().filter(|left| *left < 86_400 - 8));
+    node.kill();
+    let mut node = serve(&file, address);
+    assert!(await_some("a leader", seconds_left) <= left + 2, "a restart keeps the time");
+    node.kill();
+
+    let mut node = Process::start(Command::new(released).args(["serve", "--config"]).arg(&file));
+    assert_eq!(ask(&mut client(address, &mut node), &["DEL", "absent"]), Reply::Integer(0));
+    node.kill();
+    let _node = serve(&file, address);
+    assert!(await_some("a leader", seconds_left) > left + 2);
+}

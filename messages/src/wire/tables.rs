@@ -160,7 +160,7 @@ kinds! { DataCondition {
 
 kinds! { UpgradeConsent {
     1 [] (Unknown)
-    2 [time] (From(time))
+    2 [wait] (After(wait))
     3 [] (HeldBySetting)
     4 [] (HeldByArchiver)
 } }

@@ -275,7 +275,7 @@ impl Mailbox {
         self.wake();
     }
 
-    /// Tells the node whether an archiver of an older version holds the automatic upgrade back.
+    /// Tells the node whether an archiver of an older version holds the level back.
     pub fn set_outdated_archiver(&self, exists: bool) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::OutdatedArchiver(exists));
         self.wake();

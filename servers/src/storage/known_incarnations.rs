@@ -1,11 +1,12 @@
 //! The incarnations that a data directory knows: those of its own node, and the newest one of each
 //! other node. They reveal an outdated copy of a directory, even if the whole cluster was stopped
-//! meanwhile. Also records which level the cluster has reached, since when the node supports a
-//! higher one, and whether the node's data is suspect.
+//! meanwhile. Also records which level the cluster has reached, how long the node has supported
+//! a higher one, and whether the node's data is suspect.
 
 use std::collections::BTreeMap;
 
-use messages::{Boot, HandshakeRequest, Level, LogIndex, LogPosition, LogTime, NodeId, Term};
+use messages::{Boot, HandshakeRequest, Level, LogIndex, LogPosition, NodeId, Term};
+use states::Micros;
 
 /// Maximum number of the node's own incarnations that are kept. Another node that has met none of
 /// them since is out of date itself.
@@ -25,9 +26,9 @@ pub struct KnownIncarnations {
     is_suspect: bool,
     /// The highest level that the node has applied; 0 if unknown.
     level: u64,
-    /// The highest level that the node's program supports, and the log time since which it does;
-    /// zeros if unknown. An older program does not write these, so a rollback clears them.
-    support: (u64, LogTime),
+    /// For how long the node has run a program that supports the newest level, while its cluster
+    /// was below that level.
+    pub(crate) run_time: Micros,
 }
 
 /// What is known of another node.
@@ -143,21 +144,6 @@ impl KnownIncarnations {
         self.others.values().map(|last| last.kept)
     }
 
-    /// Records that the node supports `level` from `now` on, unless it did before. Returns whether
-    /// anything has changed.
-    pub fn note_support(&mut self, Level(level): Level, now: LogTime) -> bool {
-        let is_news = self.support.0 != level;
-        if is_news {
-            self.support = (level, now);
-        }
-        is_news
-    }
-
-    /// Returns the log time since which the node supports the level that was noted last.
-    pub fn supported_since(&self) -> LogTime {
-        self.support.1
-    }
-
     /// Records an applied level. Returns whether it is higher than the recorded one.
     pub(crate) fn note_level(&mut self, Level(level): Level) -> bool {
         let is_news = level > self.level;
@@ -190,7 +176,7 @@ impl KnownIncarnations {
     }
 
     /// Encodes as much as fits into `room` numbers: all own incarnations or nothing, and the newest
-    /// incarnations of others.
+    /// incarnations of others. The superblock stores the run time itself.
     pub(in crate::storage) fn encode(&self, room: usize) -> Vec<u64> {
         let Some(room) = room.checked_sub(MAX_OWN + 8) else { return Vec::new() };
         let mut words = vec![self.forgotten.0, self.own.len() as u64];
@@ -205,7 +191,7 @@ impl KnownIncarnations {
         // The first of these words is no longer used.
         words.extend([0, self.is_suspect.into(), self.level]);
         words.extend(others.iter().map(|(_, last)| last.generation.0));
-        words.extend([self.support.0, self.support.1.0]);
+        words.extend([0, 0]); // no longer used
         words
     }
 
@@ -226,7 +212,7 @@ impl KnownIncarnations {
             (node, LastIncarnation { incarnation, generation: LogIndex(next()), kept })
         };
         let others = others.into_iter().map(complete).collect();
-        let support = (next(), LogTime(next()));
-        KnownIncarnations { own, forgotten, others, is_suspect, level, support }
+        let _unused = (next(), next());
+        KnownIncarnations { own, forgotten, others, is_suspect, level, run_time: Micros(0) }
     }
 }

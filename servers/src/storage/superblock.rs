@@ -8,6 +8,7 @@ use std::fmt;
 
 use crc32c::crc32c;
 use messages::{Boot, ClusterId, Level, Membership, NodeId, NodeKind};
+use states::Micros;
 
 use crate::storage::format::record::{get_u32, get_u64, put_u32};
 use crate::storage::{
@@ -315,9 +316,9 @@ impl Superblock {
         bytes.extend_from_slice(&self.began.0.to_le_bytes());
         assert!(bytes.len() <= SLOT, "the members' names fit into a superblock");
         let mut words =
-            self.known_incarnations.encode(((SLOT - bytes.len()) / 8).saturating_sub(1));
+            self.known_incarnations.encode(((SLOT - bytes.len()) / 8).saturating_sub(3));
         if !words.is_empty() {
-            words.push(self.synced);
+            words.extend([self.synced, Level::NEWEST.0, self.known_incarnations.run_time.0]);
         }
         for word in words {
             bytes.extend_from_slice(&word.to_le_bytes());
@@ -348,8 +349,13 @@ impl Superblock {
             _ => (NodeKind::Data, version == VERSION_JOINED),
         };
         let began = Boot(rest.next().unwrap_or(0));
-        let known_incarnations = KnownIncarnations::decode(&mut rest);
+        let mut known_incarnations = KnownIncarnations::decode(&mut rest);
         let synced = rest.next().unwrap_or(0);
+        // The time counts only for the level of the program that has written it. So an upgrade
+        // and a rollback both start it again.
+        if rest.next() == Some(Level::NEWEST.0) {
+            known_incarnations.run_time = Micros(rest.next().unwrap_or(0));
+        }
         let (cluster, node) = (ClusterId(get_u64(bytes, 24)), NodeId(get_u64(bytes, 32)));
         let identity = Identity { cluster, node, members, joined };
         let (generation, incarnation) = (get_u64(bytes, 16), Boot(get_u64(bytes, 40)));

@@ -112,10 +112,11 @@ fn restarts_and_elections_do_not_restart_the_wait_for_the_upgrade() {
         ALL.into_iter().for_each(|node| restart(&mut bench, node));
     }
     bench.run_for(DELAY_MILLIS / 4 - 2_000);
-    let is_soon = |time| (Duration::from_secs(1)..Duration::from_secs(3)).contains(&time);
+    // Each restart loses up to a second that was not persisted yet.
+    let is_soon = |time| (Duration::from_secs(1)..Duration::from_secs(6)).contains(&time);
     assert!(matches!(pending(&bench), Some(PendingUpgrade::In(time)) if is_soon(time)));
     assert_eq!(level(&bench, 1), Level::OLDEST_SERVED);
-    bench.run_for(4_000);
+    bench.run_for(8_000);
     assert_eq!(ALL.map(|node| level(&bench, node)), [Level::NEWEST; 3]);
     assert_eq!(pending(&bench), None);
 }
@@ -131,6 +132,27 @@ fn the_wait_begins_again_for_a_node_whose_directory_has_no_record_of_it() {
     assert_eq!(level(&bench, 1), Level::OLDEST_SERVED);
     bench.run_for(3_000);
     assert_eq!(level(&bench, 1), Level::NEWEST);
+}
+
+#[test]
+fn time_in_which_members_are_off_or_frozen_does_not_count() {
+    for (nodes, is_frozen) in [(&ALL[..], false), (&[3], false), (&ALL, true), (&[3], true)] {
+        let mut bench = just_upgraded();
+        bench.run_for(DELAY_MILLIS / 4);
+        match is_frozen {
+            true => bench.pause(nodes),
+            false => nodes.iter().for_each(|node| bench.stop(*node)),
+        }
+        bench.run_for(2 * DELAY_MILLIS);
+        match is_frozen {
+            true => bench.pause(&[]),
+            false => nodes.iter().for_each(|node| restart(&mut bench, *node)),
+        }
+        bench.run_for(DELAY_MILLIS / 2);
+        assert_eq!(level(&bench, 1), Level::OLDEST_SERVED, "{nodes:?}, frozen: {is_frozen}");
+        bench.run_for(DELAY_MILLIS / 2);
+        assert_eq!(level(&bench, 1), Level::NEWEST, "{nodes:?}, frozen: {is_frozen}");
+    }
 }
 
 #[test]
@@ -162,7 +184,7 @@ fn any_member_can_hold_the_upgrade_back() {
         assert_eq!(level(&bench, 1), Level::OLDEST_SERVED);
         bench.node(3).setup.settings.auto_upgrade = Some(Micros(1_000 * DELAY_MILLIS));
         restart(&mut bench, 3);
-        bench.run_for(3_000);
+        bench.run_for(if blocker == UpgradeBlocker::Silent { DELAY_MILLIS } else { 0 } + 3_000);
         assert_eq!(level(&bench, 1), Level::NEWEST, "{blocker:?}");
     }
 }

@@ -382,7 +382,7 @@ fn server_cases() -> Vec<Case> {
         case("content/health", health("a.example:26379")),
         case("content/health/well", checking(DataCondition::Healthy)),
         case("content/health/damaged_log", checking(DataCondition::DamagedLog)),
-        case("content/health/consent", consenting(UpgradeConsent::From(LogTime(70_000)))),
+        case("content/health/consent", consenting(UpgradeConsent::After(70_000))),
         case("content/health/held_by_setting", consenting(UpgradeConsent::HeldBySetting)),
         case("content/health/held_by_archiver", consenting(UpgradeConsent::HeldByArchiver)),
         case("content/health/reluctant", with_fitness(Fitness::Reluctant)),

@@ -72,7 +72,7 @@ impl Archives {
     }
 
     /// Returns the report to keep over a restart: the latest, but rather that of an archiver of an
-    /// older version, which must go on holding the automatic upgrade back.
+    /// older version, which must go on holding the level back.
     fn to_keep(&self) -> Option<ArchiveStatus> {
         let kept =
             self.reports.values().max_by_key(|(heard, report)| (report.is_outdated(), *heard));

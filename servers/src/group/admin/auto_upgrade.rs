@@ -1,18 +1,21 @@
 //! Decides when a cluster raises its level automatically.
 //!
 //! A higher level rules out a rollback, so each member first runs the new version for a while. The
-//! member stores the log time at which it began in its data directory, and its health reports tell
-//! the leader from what time on it consents. Restarts and elections therefore do not restart the
-//! wait, and no single wrong clock shortens it.
+//! member adds up the time for which it has run in its data directory, and its health reports tell
+//! the leader how much is left. Restarts and elections therefore do not restart the wait, and
+//! neither a wrong clock nor time in which the member is off shortens it.
 
 use std::fmt;
 use std::time::Duration;
 
+use messages::NodeId;
 use messages::health::UpgradeConsent;
-use messages::{LogTime, NodeId};
 use states::{Micros, Time};
 
 use crate::group::settings::ServerSettings;
+
+/// Maximum time beyond a heartbeat interval that lies between two turns of a node that is running.
+const MAX_TURN_DELAY: Micros = Micros(2_000_000);
 
 /// What remains to happen before a cluster raises its level to the newest by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,16 +64,16 @@ pub struct MemberReadiness {
 
 /// Returns when the level rises, or whom it waits for. A silent standby counts too: it may only be
 /// restarting, and the rise cannot be undone.
-pub fn plan(now: LogTime, members: impl IntoIterator<Item = MemberReadiness>) -> PendingUpgrade {
-    let (mut due, mut blockers) = (LogTime(0), Vec::new());
+pub fn plan(members: impl IntoIterator<Item = MemberReadiness>) -> PendingUpgrade {
+    let (mut longest, mut blockers) = (0, Vec::new());
     for member in members {
         let blocker = match (member.supports_level, member.consent) {
             (Some(false), _) => UpgradeBlocker::OlderVersion,
             (None, _) | (_, UpgradeConsent::Unknown) => UpgradeBlocker::Silent,
             (_, UpgradeConsent::HeldBySetting) => UpgradeBlocker::Setting,
             (_, UpgradeConsent::HeldByArchiver) => UpgradeBlocker::OlderArchiver,
-            (_, UpgradeConsent::From(time)) => {
-                due = due.max(time);
+            (_, UpgradeConsent::After(wait)) => {
+                longest = longest.max(wait);
                 continue;
             }
         };
@@ -79,16 +82,17 @@ pub fn plan(now: LogTime, members: impl IntoIterator<Item = MemberReadiness>) ->
     if !blockers.is_empty() {
         return PendingUpgrade::WaitsFor(blockers);
     }
-    PendingUpgrade::In(Duration::from_micros(due.0.saturating_sub(now.0)))
+    PendingUpgrade::In(Duration::from_micros(longest))
 }
 
 /// One server's state for the automatic upgrade.
 #[derive(Debug)]
 pub(crate) struct AutoUpgrade {
     delay: Option<Micros>,
-    /// The log time since which this node supports the newest level. `None` until the node knows the
-    /// log time, and once the log has that level.
-    pub supported_since: Option<LogTime>,
+    /// For how long this node has run a program that supports the newest level. `None` unless the
+    /// log is at a lower level that is served.
+    pub run_time: Option<Micros>,
+    last_turn: Option<Time>,
     pub has_outdated_archiver: bool,
     /// When a leader next checks whether the upgrade is due.
     pub next_check: Time,
@@ -98,21 +102,28 @@ impl AutoUpgrade {
     pub fn new(settings: &ServerSettings) -> AutoUpgrade {
         AutoUpgrade {
             delay: settings.auto_upgrade,
-            supported_since: None,
+            run_time: None,
+            last_turn: None,
             has_outdated_archiver: settings.has_outdated_archiver,
             next_check: Time(0),
         }
     }
 
+    /// Returns for how long this node has run since the last call. The clock also advances while
+    /// the process is frozen or its host is suspended, so a long gap counts only in part.
+    pub fn take_elapsed(&mut self, now: Time, heartbeat: Micros) -> Micros {
+        let last = self.last_turn.replace(now).unwrap_or(now);
+        (now - last).min(Micros(heartbeat.0 + MAX_TURN_DELAY.0))
+    }
+
     /// Returns the consent that this node reports to its leader.
     pub fn consent(&self) -> UpgradeConsent {
-        match (self.supported_since, self.delay) {
+        match (self.run_time, self.delay) {
             (None, _) => UpgradeConsent::Unknown,
-            (_, None) => UpgradeConsent::HeldBySetting,
+            // This goes before the setting, since it also holds back an operator's request.
             _ if self.has_outdated_archiver => UpgradeConsent::HeldByArchiver,
-            (Some(since), Some(delay)) => {
-                UpgradeConsent::From(LogTime(since.0.saturating_add(delay.0)))
-            }
+            (_, None) => UpgradeConsent::HeldBySetting,
+            (Some(run), Some(delay)) => UpgradeConsent::After(delay.0.saturating_sub(run.0)),
         }
     }
 }

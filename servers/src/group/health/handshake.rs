@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use messages::{
-    Boot, Content, HandshakeReply, HandshakeRequest, Level, LogIndex, LogPosition, LogTime, NodeId,
+    Boot, Content, HandshakeReply, HandshakeRequest, Level, LogIndex, LogPosition, NodeId,
 };
 use states::{Config, Input, Micros, Raft, Replica, Time};
 
@@ -22,6 +22,9 @@ const POSITION_REPORT_INTERVAL: Micros = Micros(250_000);
 /// Delay before a node persists that a log has grown. Persisting costs a sync, so the node waits
 /// for the other nodes' reports about the same entries.
 const PERSIST_DELAY: Micros = Micros(1_000_000);
+/// Maximum run time that a restart loses. While the total is small, it is persisted more often, so
+/// that a short wait also ends at a node that restarts often.
+const MAX_RUN_TIME_LOST: Micros = Micros(60_000_000);
 /// Interval at which a node sends handshakes to silent members.
 const SILENT_MEMBER_INTERVAL: Micros = Micros(1_000_000);
 
@@ -37,6 +40,8 @@ pub(crate) struct Handshake {
     is_changed: bool,
     /// Whether this node's log or a peer's has grown since the positions were last persisted.
     has_unpersisted_positions: bool,
+    /// The run time that was added since it last caused a write.
+    unpersisted_run_time: Micros,
     /// How far this node's log reaches, as each of the others was last told.
     told: BTreeMap<NodeId, LogPosition>,
     next_position_report: Time,
@@ -154,11 +159,17 @@ impl Handshake {
         self.known_incarnations.level()
     }
 
-    /// Returns the log time since which this directory has been run by a program that supports the
-    /// newest level. The first call makes the directory remember `now` as that time.
-    pub fn supports_newest_level_since(&mut self, now: LogTime) -> LogTime {
-        self.is_changed |= self.known_incarnations.note_support(Level::NEWEST, now);
-        self.known_incarnations.supported_since()
+    /// Adds to the time for which this directory has been run by a program that supports the newest
+    /// level. Returns the total.
+    pub fn add_run_time(&mut self, time: Micros) -> Micros {
+        self.known_incarnations.run_time.0 += time.0;
+        self.unpersisted_run_time.0 += time.0;
+        let total = self.known_incarnations.run_time;
+        let interval = Micros(total.0 / 16).clamp(PERSIST_DELAY, MAX_RUN_TIME_LOST);
+        if self.unpersisted_run_time >= interval {
+            (self.is_changed, self.unpersisted_run_time) = (true, Micros(0));
+        }
+        total
     }
 
     /// Returns whether there is anything to persist or to send.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use messages::health::UpgradeConsent;
 use messages::{Level, NodeId};
-use states::{Config, Micros};
+use states::{Config, Micros, Role};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
@@ -35,7 +35,7 @@ impl<M: StateMachine> Server<M> {
             && self.state().has_active_leader(replica)
     }
 
-    /// Records whether an archiver of an older version holds the automatic upgrade back.
+    /// Records whether an archiver of an older version holds the level back.
     pub fn set_outdated_archiver(&mut self, has_outdated_archiver: bool) {
         self.admin.upgrade.has_outdated_archiver = has_outdated_archiver;
     }
@@ -44,18 +44,18 @@ impl<M: StateMachine> Server<M> {
         (Level::OLDEST_SERVED..Level::NEWEST).contains(&self.replica().log().level())
     }
 
-    /// Starts this node's wait for the automatic upgrade as soon as it knows the log time.
+    /// Counts the time that this node has run towards the automatic upgrade.
     pub(super) fn update_upgrade_consent(&mut self) {
-        let now = self.current_log_time().filter(|_| self.awaits_upgrade());
-        self.admin.upgrade.supported_since =
-            now.map(|now| self.health.handshake.supports_newest_level_since(now));
+        let elapsed = self.admin.upgrade.take_elapsed(self.now, self.raft.replica.config.heartbeat);
+        self.admin.upgrade.run_time =
+            self.awaits_upgrade().then(|| self.health.handshake.add_run_time(elapsed));
     }
 
     /// Returns what the automatic upgrade waits for, if this node leads below the newest level.
     pub(super) fn pending_upgrade(&self) -> Option<PendingUpgrade> {
-        let now = self.leader_log_time.filter(|_| self.awaits_upgrade())?;
         let members = self.replica().membership().all();
-        Some(auto_upgrade::plan(now, members.map(|node| self.readiness_of(node))))
+        (self.state().role() == Role::Leader && self.awaits_upgrade())
+            .then(|| auto_upgrade::plan(members.map(|node| self.readiness_of(node))))
     }
 
     fn readiness_of(&self, node: NodeId) -> MemberReadiness {
