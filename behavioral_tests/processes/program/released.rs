@@ -225,7 +225,7 @@ fn a_password_needs_no_upgrade_and_holds_through_one() {
 #[test]
 #[ignore = "slow"]
 fn the_level_rises_by_itself_unless_a_setting_or_an_older_archiver_holds_it_back() {
-    let version = versions().into_iter().find(|it| it.ends_with("09bffddc")).expect("0.5.0");
+    let version = versions().into_iter().find(|it| it.ends_with("0c02839d")).expect("0.6.0");
     let (ports, directory) = (Ports::claim(10).unwrap(), tempfile::tempdir().unwrap());
     let (file, address) = (restore(&version, directory.path(), &ports), ports.address(0));
     let serve_with = |delay: &str| {
@@ -245,12 +245,15 @@ fn the_level_rises_by_itself_unless_a_setting_or_an_older_archiver_holds_it_back
     await_status("node 1 has cluster.auto_upgrade");
 
     let json: serde_json::Value = serde_json::from_str(&status(&["-o", "json"])).unwrap();
-    let report_of_0_5_0 = serde_json::json!({
+    let older_report = serde_json::json!({
         "cluster": json["cluster"], "place": "/archive", "restorable_us": null, "problem": null,
-        "cannot_delete": false,
+        "cannot_delete": false, "supported_level": Level::OLDEST_SERVED.0,
     });
-    let report = ["RAFT.BACKUP", "REPORT", &report_of_0_5_0.to_string()];
+    let report = ["RAFT.BACKUP", "REPORT", &older_report.to_string()];
     assert_eq!(ask(&mut client(address, &mut node), &report), Reply::Status("OK".into()));
+    let refused = upgrade(address);
+    let names_the_way_on = said(&refused).contains("restart it with this version, or run `raft");
+    assert!(!refused.status.success() && names_the_way_on, "{}", said(&refused));
     node.kill();
     let mut node = serve_with("1s");
     await_status("an archiver that runs an older version");

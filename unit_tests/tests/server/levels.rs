@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use messages::{Boot, Learner, Level, Membership, NodeId};
-use servers::group::admin::requests::Order;
+use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::api::{NodeRefusal, Outcome, PendingUpgrade, UpgradeBlocker};
 use servers::group::server::ServerSettings;
 use states::Micros;
@@ -186,6 +186,27 @@ fn any_member_can_hold_the_upgrade_back() {
         restart(&mut bench, 3);
         bench.run_for(if blocker == UpgradeBlocker::Silent { DELAY_MILLIS } else { 0 } + 3_000);
         assert_eq!(level(&bench, 1), Level::NEWEST, "{blocker:?}");
+    }
+}
+
+#[test]
+fn an_older_archiver_at_any_member_also_holds_an_operator_back() {
+    let delays = [None, Some(Micros(1_000 * DELAY_MILLIS))];
+    for (node, auto_upgrade) in [1, 3].into_iter().flat_map(|node| delays.map(|it| (node, it))) {
+        let settings = ServerSettings { auto_upgrade, ..ServerSettings::default() };
+        let mut bench = Bench::at_level(3, Level::OLDEST_SERVED, &settings);
+        let mut raise = |has_outdated_archiver| {
+            bench.server_mut(node).set_outdated_archiver(has_outdated_archiver);
+            bench.run_for(2_000);
+            bench.server_mut(1).administer(Order::RaiseLevel);
+            bench.run_for(500);
+            (bench.server_mut(1).finished_admin_requests().remove(0).1, level(&bench, 1))
+        };
+        let refused = Err(AdminError::OlderArchiver(NodeId(node)));
+        assert_eq!(raise(true), (refused, Level::OLDEST_SERVED), "{auto_upgrade:?}");
+        assert_eq!(raise(false), (Ok(AdminSuccess::Raised), Level::NEWEST));
+        // Nothing is left to refuse.
+        assert_eq!(raise(true), (Ok(AdminSuccess::Raised), Level::NEWEST));
     }
 }
 

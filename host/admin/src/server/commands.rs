@@ -114,6 +114,12 @@ impl View {
                  one there first, since the upgrade cannot be rolled back; the level is unchanged",
                 self.name(peer)
             ),
+            Err(RaiseLevelError::OlderArchiver(peer)) => format!(
+                "ERR node {} knows of an archiver that runs an older version, which the upgrade \
+                 would stop: restart it with this version, or run `raft archive --forget` if it is \
+                 gone for good; the level is unchanged",
+                self.name(peer)
+            ),
             Err(RaiseLevelError::Busy) => {
                 "TRYAGAIN too many writes wait; the level is unchanged".into()
             }

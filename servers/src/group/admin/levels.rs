@@ -15,6 +15,8 @@ pub enum RaiseLevelError {
     Unheard(NodeId),
     /// This member's version supports only levels up to the given one.
     Outdated(NodeId, Level),
+    /// This member knows of an archiver that could not read the entries of the newest level.
+    OlderArchiver(NodeId),
     /// Too many writes are pending.
     Busy,
     /// The disk is full.
@@ -33,6 +35,7 @@ impl fmt::Display for RaiseLevelError {
             RaiseLevelError::Outdated(_, known) => {
                 write!(f, "a member runs an older program, which knows level {known} at most")
             }
+            RaiseLevelError::OlderArchiver(_) => f.write_str("an archiver runs an older version"),
             RaiseLevelError::Busy => f.write_str("too many writes wait"),
             RaiseLevelError::Full => f.write_str("no space left on the disk"),
             RaiseLevelError::Uncertain => {
@@ -51,6 +54,7 @@ impl RaiseLevelError {
         match reason {
             AdminError::Unheard(peer) => RaiseLevelError::Unheard(peer),
             AdminError::Outdated(peer, known) => RaiseLevelError::Outdated(peer, known),
+            AdminError::OlderArchiver(peer) => RaiseLevelError::OlderArchiver(peer),
             AdminError::Busy => RaiseLevelError::Busy,
             AdminError::Full => RaiseLevelError::Full,
             AdminError::Uncertain => RaiseLevelError::Uncertain,

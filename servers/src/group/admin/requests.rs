@@ -46,6 +46,8 @@ pub enum AdminError {
     /// This member's version supports only levels up to the given one, or the log has not been
     /// raised above that level.
     Outdated(NodeId, Level),
+    /// This member knows of an archiver that could not read the entries of the newest level.
+    OlderArchiver(NodeId),
     /// No other voter could lead, or the requested one could not.
     NoSuccessor,
     /// This voter was asked to take over, but did not do so in time.
@@ -77,6 +79,7 @@ impl fmt::Display for AdminError {
             AdminError::Outdated(..) => {
                 "not all nodes run this version, or the log was not upgraded"
             }
+            AdminError::OlderArchiver(_) => "an archiver runs an older version",
             AdminError::NoSuccessor => "no such voter could lead now",
             AdminError::LeadsOn(_) => "the other node did not take over in time",
             AdminError::Changing => {

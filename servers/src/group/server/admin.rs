@@ -23,6 +23,11 @@ impl<M: StateMachine> Server<M> {
         {
             return self.admin.requests.refuse(AdminError::Lags(voter));
         }
+        if order == Order::RaiseLevel
+            && let Some(member) = self.member_with_older_archiver()
+        {
+            return self.admin.requests.refuse(AdminError::OlderArchiver(member));
+        }
         self.admin.requests.add(order, self.now, self.settings.client_timeout)
     }
 

@@ -9,7 +9,7 @@ use states::{Config, Micros, Role};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
-use crate::group::admin::auto_upgrade::{self, MemberReadiness, PendingUpgrade};
+use crate::group::admin::auto_upgrade::{self, MemberReadiness, PendingUpgrade, UpgradeBlocker};
 use crate::group::admin::requests::Order;
 use crate::machine::StateMachine;
 
@@ -56,6 +56,14 @@ impl<M: StateMachine> Server<M> {
         let members = self.replica().membership().all();
         (self.state().role() == Role::Leader && self.awaits_upgrade())
             .then(|| auto_upgrade::plan(members.map(|node| self.readiness_of(node))))
+    }
+
+    /// Returns a member that knows of an archiver which a rise to the newest level would stop, if
+    /// this node leads below that level.
+    pub(super) fn member_with_older_archiver(&self) -> Option<NodeId> {
+        let PendingUpgrade::WaitsFor(members) = self.pending_upgrade()? else { return None };
+        let found = members.into_iter().find(|(_, why)| *why == UpgradeBlocker::OlderArchiver);
+        found.map(|(member, _)| member)
     }
 
     fn readiness_of(&self, node: NodeId) -> MemberReadiness {

@@ -28,6 +28,7 @@ fn error(view: &View, why: AdminError) -> String {
         AdminError::Outdated(_, level) => format!(
             "ERR the cluster is at level {level}: start this version on all nodes, then `raft upgrade`"
         ),
+        AdminError::OlderArchiver(_) => format!("ERR {why}"),
         AdminError::NoSuccessor if view.status.membership.voters.len() == 1 => {
             "ERR only this node votes, so no other can lead; see `raft member add`".into()
         }
