@@ -15,7 +15,7 @@ cat >"$folder/rustc" <<'END'
 rustc=${0%/*}/rust/bin/rustc
 [ "$*" != -vV ] || { "$rustc" -vV | sed 's/^release: 1.94/release: 1.100/' && exit; }
 case ${CARGO_PKG_NAME:-} in
-raft*) features=if_let_guard,cfg_select,cold_path,atomic_try_update,push_mut ;;
+raft*) features=if_let_guard,cfg_select,cold_path,atomic_try_update,push_mut,bool_to_result ;;
 rustyline) features=if_let_guard,cfg_select ;;
 branches) features=cold_path ;;
 *) exec "$rustc" "$@" ;;
