@@ -13,7 +13,7 @@ use messages::Level;
 
 use super::parameters::value;
 use crate::common::cluster::{Info, ask, await_some, bulk};
-use crate::common::{Ports, Process, TIMEOUT, raft};
+use crate::common::{Ports, Process, TIMEOUT, raft, raft_at};
 
 fn versions() -> Vec<PathBuf> {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../behavioral_tests/released");
@@ -299,7 +299,7 @@ fn a_rollback_starts_the_wait_for_the_upgrade_again() {
     assert!(await_some("a leader", seconds_left) <= left + 2, "a restart keeps the time");
     node.kill();
 
-    let mut node = Process::start(Command::new(released).args(["serve", "--config"]).arg(&file));
+    let mut node = Process::start(raft_at(&released).args(["serve", "--config"]).arg(&file));
     assert_eq!(ask(&mut client(address, &mut node), &["DEL", "absent"]), Reply::Integer(0));
     node.kill();
     let _node = serve(&file, address);

@@ -71,7 +71,7 @@ fn a_time_out_gives_nil_after_the_earlier_replies_and_before_the_later() {
     );
     let attempts = entries(&server);
     assert!(attempts <= 2, "a command in a pipeline is tried once within its batch");
-    assert_eq!(client.text("blmove a b left left 0.001"), "*-1\r\n");
+    assert_eq!(client.text("blmove a b left left 0.001"), "_\r\n");
     assert_eq!(entries(&server), attempts, "one that is alone times out without an entry");
     client.send(&pipeline("set a 1 \n blpop q 0"));
     assert_eq!(next(&mut client), "+OK");
