@@ -123,7 +123,7 @@ fn a_level_that_this_version_does_not_serve_fails_every_check() {
         Some(bytes)
     });
     let ask = |words: &[&str]| run(&[words, &["--at", &at_level_12.address]].concat());
-    let problem = "at level 12, and this version refuses clients below level 13";
+    let problem = "at level 12, and this version refuses clients below level 14";
     failed(&ask(&["status", "--can-stop", "1"]), 69, problem);
     let status = done(&ask(&["status"]));
     assert!(status.contains(problem) && status.contains("survives 0 more"), "{status}");
