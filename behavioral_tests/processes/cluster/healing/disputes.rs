@@ -208,11 +208,18 @@ fn a_disputed_node_installs_no_snapshot_and_can_take_over() {
     cluster.start(wrong);
     assert_eq!(cluster.leader(), wrong);
 
+    let earlier_lines = cluster.log(right).len();
     cluster.start(right);
     await_some("an offered snapshot", || {
         cluster.status(wrong)["members"][right - 1]["snapshot"].is_object().then_some(())
     });
-    cluster.log_where(right, |line| line.contains("has had disputed data"));
+    // The warning may come before the node is ready.
+    await_some("the warning", || {
+        cluster
+            .log(right)
+            .drain(earlier_lines..)
+            .find(|line| line.contains("has had disputed data"))
+    });
     assert_eq!(backup_has_value(&cluster, right, &["--allow-stale"]), Some(true));
 
     cluster.kill(wrong);
