@@ -47,9 +47,9 @@ fn open(path: impl AsRef<Path>) -> File {
 /// Returns the offsets of a text's copies in a range of a file.
 fn copies(file: &File, start: u64, end: u64, text: &str) -> Vec<u64> {
     let mut bytes = vec![0; (end - start) as usize];
-    // The node may have given the end of the range back meanwhile, and still use the rest.
-    let length = file.read_at(&mut bytes, start).unwrap_or(0);
-    bytes.truncate(length);
+    if file.read_exact_at(&mut bytes, start).is_err() {
+        return vec![]; // memory that the node has given back meanwhile
+    }
     if bytes.get(1..).is_none_or(|shifted| bytes.starts_with(shifted)) {
         return vec![]; // all bytes are equal, as in most of a heap, and a debug build searches slowly
     }
