@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 
 use messages::{ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
 use rand::RngExt;
-use servers::group::health::member_health::Integrity;
+use servers::group::integrity::local_state::Integrity;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{
     self, Action, HostAnswer, Lifecycle, LifecycleEvent, LifecycleSettings, ListedHost, Origin,

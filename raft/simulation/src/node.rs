@@ -489,7 +489,7 @@ impl<M: StateMachine> Node<M> {
                     status.durable,
                     status.commit_index,
                     status.applied_index,
-                    up.server.integrity(),
+                    up.server.checks().own().integrity(),
                     if status.forgetful { " recovering" } else { "" },
                     if self.paused.is_some() { " paused" } else { "" }
                 )

@@ -1,9 +1,9 @@
 //! Performs one background task on the calling thread. The [worker](super::worker) calls these
 //! functions, and so does the simulator, which has no threads.
 
-use crate::group::apply::applier::hash_state;
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::background::{BackgroundEvent, BackgroundTask};
+use crate::group::outcomes::hash_state;
 use crate::group::snapshots::{ReplicatedState, restore};
 use crate::machine::{DigestSteps, StateMachine};
 use crate::os::log::{info, warn};

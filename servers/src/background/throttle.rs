@@ -59,6 +59,8 @@ impl Throttle {
         if let Some(since) = std::mem::replace(&mut self.waits_since, waits.then_some(now)) {
             thread.demand().note_wait(now - since);
         }
-        thread.demand().set_target_bytes(server.snapshot_pacing_target());
+        thread
+            .demand()
+            .set_target_bytes(server.snapshots().pacing_target(server.view(), server.applier()));
     }
 }

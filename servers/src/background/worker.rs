@@ -19,9 +19,10 @@ use crate::background::snapshot_pacing::{
     CheckPacer, FAR_BEHIND, ForegroundLoad, MAX_COUNTED_WAIT, Pacer,
 };
 use crate::background::tasks::{digest, perform, restore_snapshot};
-use crate::group::apply::applier::hash_state;
 use crate::group::background::{BackgroundEvent, BackgroundTask};
-use crate::group::outcomes::self_check::{Rebuilt, SelfCheckTask};
+use crate::group::background::SelfCheckTask;
+use crate::group::deploys::self_check::Rebuilt;
+use crate::group::outcomes::hash_state;
 use crate::group::snapshots::ReplicatedState;
 use crate::machine::StateMachine;
 use crate::machine::disposal::{dispose_and_wait, trim};

@@ -2,10 +2,11 @@
 
 use messages::field_hashes::FieldHashes;
 use messages::health::{ConsistencyCheck, StateDigest};
+use messages::outcomes::OutcomeRecord;
 use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
-use states::{DiskReadRange, Fetch};
+use states::{DiskReadRange, Fetch, Log};
 
-use crate::group::outcomes::self_check::SelfCheckTask;
+use crate::group::outcomes::Program;
 use crate::machine::{Chunks, DigestSteps, FieldHashSteps};
 use crate::storage::scrub::Found;
 use crate::storage::snapshot_files::{
@@ -132,4 +133,14 @@ pub enum BackgroundEvent {
     Scrub(Option<LogPosition>, Found),
     /// Files are missing or were replaced.
     Probed(Found),
+}
+
+/// A background task that replays this node's files, to check its state against another node's
+/// digest.
+pub struct SelfCheckTask {
+    pub(crate) program: Program,
+    pub(crate) snapshot: Option<SnapshotMeta>,
+    pub(crate) log: Log,
+    /// The other node's digest, and the entry up to which the log is replayed.
+    pub(crate) claim: OutcomeRecord,
 }

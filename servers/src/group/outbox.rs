@@ -23,8 +23,8 @@ pub(super) const PARCEL_BYTES: usize = 1 << 20;
 
 /// Everything that a turn leaves to be done. The driver handles `outcome_updates` first, `sends`
 /// before `jobs`, and `jobs` before `replies`.
-#[derive(Default)]
 pub struct Outbox {
+    group: GroupId,
     /// Updates to the outcome file, in this order.
     pub outcome_updates: Vec<FileUpdate>,
     /// Messages that may be sent at once.
@@ -99,6 +99,24 @@ impl Parcels {
 }
 
 impl Outbox {
+    pub(super) fn new(group: GroupId) -> Outbox {
+        Outbox {
+            group,
+            outcome_updates: Vec::new(),
+            sends: Parcels::default(),
+            jobs: Vec::new(),
+            tasks: Vec::new(),
+            replies: Vec::new(),
+            splits: Vec::new(),
+            decisions: Vec::new(),
+        }
+    }
+
+    /// Queues a message to another node. It does not wait for any disk write.
+    pub(super) fn send(&mut self, to: NodeId, content: Content) {
+        self.sends.add(to, self.group, content);
+    }
+
     /// Returns whether nothing is to be done.
     pub fn is_empty(&self) -> bool {
         self.sends.is_empty()

@@ -7,38 +7,39 @@
 //! server must never make a protocol decision: elections, votes and commitment are up to the Raft
 //! state.
 
+/// Borrows a `ClusterView` from a server's fields one by one, so that its parts can still be
+/// changed.
+macro_rules! view {
+    ($server:ident) => {
+        crate::group::view::ClusterView {
+            settings: &$server.settings,
+            raft: &$server.raft,
+            peers: &$server.peers,
+            now: $server.now,
+            led_since: $server.led_since,
+        }
+    };
+}
+
 mod admin;
 mod admission;
 mod background;
-mod backups;
-mod clean_stop;
-mod disputes;
-mod empty_followers;
+mod deploys;
 mod events;
 mod health;
-mod health_evidence;
 mod incarnation;
 mod leadership;
-mod levels;
-mod member_health;
 mod memory;
-mod on_disk;
-mod outcomes;
+mod parts;
 mod read_only_turns;
 mod reads;
-mod refusing_clients;
-mod repairs;
 mod requests;
 mod slow_machine;
 mod snapshots;
-mod standby;
 pub mod status;
-mod versions;
-mod voter_observations;
-mod witness;
 
-use messages::{Content, LogTime, Message, NodeId, Term};
-use states::{Effects, Input, Raft, Replica, Role, Time, WallTime, Write};
+use messages::{Content, Entry, LogTime, Message, NodeId, Term};
+use states::{DiskReadRange, Effects, Input, Raft, Replica, Role, Time, WallTime, Write};
 
 pub use self::events::Event;
 use self::read_only_turns::BookkeepingSchedule;
@@ -49,11 +50,13 @@ use crate::group::api::Outcome;
 use crate::group::apply::applier::{Applier, Change};
 use crate::group::apply::replay::Replay;
 use crate::group::background::BackgroundTask;
+use crate::group::deploys::{Deploys, holds_commands, publish_outcomes};
 use crate::group::health::HealthTables;
+use crate::group::integrity::DataChecks;
+use crate::group::integrity::local_state::HealthEvent;
 use crate::group::leadership::LeadershipTables;
 use crate::group::leadership::choice::Choice;
 use crate::group::outbox::{Job, Outbox, Parcels};
-use crate::group::outcomes::OutcomeTables;
 use crate::group::peers::Peers;
 use crate::group::requests::RequestTables;
 use crate::group::requests::no_ops::NO_OP;
@@ -63,6 +66,7 @@ pub use crate::group::settings::{ServerSettings, WITNESS_LOG};
 use crate::group::snapshots::{ReplicatedState, SnapshotState};
 use crate::group::trace;
 use crate::machine::StateMachine;
+use crate::storage::WalError;
 use crate::storage::snapshot_files::Whole;
 
 /// One node's replica of a Raft group: the Raft state, the state machine and the pending requests.
@@ -81,10 +85,12 @@ pub struct Server<M> {
     /// Keeps writes out of the log while earlier ones have enough work for the state machine.
     admission: Admission,
     snapshots: SnapshotState<M>,
-    /// State of the checks for diverged data, corrupt files and rolled-back data directories.
+    /// Finds diverged data and corrupt files.
+    checks: DataChecks,
+    /// Which members are healthy, and whether a data directory was rolled back.
     health: HealthTables,
-    /// State of the checks that an application's program reproduces the recorded outcomes.
-    outcomes: OutcomeTables,
+    /// Keeps an application's new program from changing what was acknowledged.
+    deploys: Deploys,
     /// State of leadership transfers, membership changes and upgrades.
     admin: AdminTables,
     /// The facts from which a leader decides whether another voter should lead.
@@ -101,6 +107,8 @@ pub struct Server<M> {
     /// Current value of the replicated clock that timestamps log entries. `None` unless this node
     /// is the leader.
     leader_log_time: Option<LogTime>,
+    /// Since when this node leads, if it does.
+    led_since: Option<Time>,
     /// Whether crash recovery truncated the end of the log. If so, the node waits for a limited
     /// time for peers that still have those entries. This flag defers the start of that wait to the
     /// first `receive` call, because loading a snapshot may take longer than the wait itself.
@@ -129,10 +137,11 @@ impl<M: StateMachine> Server<M> {
         applier.set_program(settings.program());
         let is_on_disk = applier.machine.on_disk().is_some();
         let snapshots = SnapshotState::new(&settings, &replica, snapshot_size, is_on_disk);
-        let health = HealthTables::new(&settings, &replica, now);
+        let (checks, health) =
+            (DataChecks::new(&settings, now), HealthTables::new(&settings, &replica, now));
         replica.config.pinned_bytes = snapshots.local.log_retention_bytes();
         replica.retains_log_for_offline_followers = is_on_disk;
-        replica.set_campaigning_disabled(health.own.is_wrong_or_suspect());
+        replica.set_campaigning_disabled(checks.own().is_wrong_or_suspect());
         let mut server = Server {
             requests: RequestTables::new(&settings, replica.config.heartbeat),
             admission: Admission::new(settings.client_timeout),
@@ -140,21 +149,31 @@ impl<M: StateMachine> Server<M> {
             applier,
             startup_log_replay: Replay::new(settings.resident_bytes),
             snapshots,
+            checks,
             health,
-            outcomes: OutcomeTables::default(),
+            deploys: Deploys::default(),
             admin: AdminTables::new(&settings, now),
             leadership: LeadershipTables::new(&settings),
             peers: Peers::default(),
-            outbox: Outbox::default(),
+            outbox: Outbox::new(settings.group),
             bookkeeping_schedule: BookkeepingSchedule::default(),
             now,
             wall_time,
             leader_log_time: None,
+            led_since: None,
             has_unreported_tail_truncation: false,
             settings,
         };
         server.note_divergence();
         server
+    }
+
+    /// Replays the sessions up to the database's position. Must be called before the first turn.
+    pub(crate) fn replay_sessions(
+        &mut self,
+        read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
+    ) -> Result<(), WalError> {
+        self.applier.replay(self.raft.replica.log(), read)
     }
 
     /// Runs the first half of an event loop iteration: handles the events and expired deadlines,
@@ -167,14 +186,16 @@ impl<M: StateMachine> Server<M> {
         self.begin_turn(now, wall);
         let committed_before = self.replica().commit_index();
         self.handle_events_and_timeout(events);
-        self.advance_recovery_and_upgrades();
+        self.exceed_logged_incarnation();
+        self.install_if_unloaded();
+        self.advance_deploys();
         self.advance_leadership();
         self.advance_requests();
         self.advance_snapshots();
         self.advance_log_time();
         self.propose_due_timer_command();
         self.advance_admin();
-        self.advance_handshakes();
+        self.health.handshake.advance(view!(self), self.applier.level());
         self.announce_slow_commits();
         let effects = self.raft.finish_turn();
         self.perform_effects(effects);
@@ -185,7 +206,8 @@ impl<M: StateMachine> Server<M> {
     /// and evicts applied entries from the in-memory log.
     fn begin_turn(&mut self, now: Time, wall: WallTime) {
         (self.now, self.wall_time) = (self.now.max(now), wall);
-        self.raft.replica.evict_applied_entries(self.applier.applied(), self.resident_bytes());
+        let resident_bytes = self.snapshots.resident_bytes(&self.settings);
+        self.raft.replica.evict_applied_entries(self.applier.applied(), resident_bytes);
         if std::mem::take(&mut self.has_unreported_tail_truncation) {
             self.raft.replica.init_with_truncated_tail(self.now);
         }
@@ -211,31 +233,22 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Does the rarely needed work that must come before new requests: after a rollback of the data
-    /// directory, after a snapshot restore, and during an application upgrade.
-    fn advance_recovery_and_upgrades(&mut self) {
-        self.exceed_logged_incarnation();
-        self.install_if_unloaded();
-        self.advance_outcomes();
-        self.raise_version();
-    }
-
     /// Runs the second half of an event loop iteration: applies committed entries, up to about
     /// `apply_budget` operations, and replies to the requests that have finished or timed out. May
     /// be called again if there is more to apply.
     pub fn apply(&mut self) {
-        let commit = self.health.digests.apply_limit(self.last_applicable_index());
+        let commit = self.checks.digests.apply_limit(self.last_applicable_index());
         let budget = self.settings.apply_budget;
         let now = self.time_for_reads();
         self.note_waiting_unknown();
         let log = self.raft.replica.log();
         let results = self.applier.apply(log, &self.requests.pending, commit, budget, now);
         self.release_applied_work();
-        self.publish_outcomes();
+        publish_outcomes(view!(self), &mut self.applier, &mut self.outbox);
         for finished in results {
             self.on_apply_result(finished);
         }
-        self.finish_outcomes();
+        self.finish_deploys();
         for id in self.requests.pending.due(self.now) {
             if self.requests.pending.get(id).is_some_and(|request| request.expires <= self.now) {
                 self.time_out(id);
@@ -249,18 +262,18 @@ impl<M: StateMachine> Server<M> {
         );
         self.send_long_reply_parts();
         if self.take_bookkeeping() {
-            self.update_upgrade_consent();
-            self.run_health_checks();
-            self.update_vitals();
-            self.update_observations();
-            self.update_standby_lags();
+            self.admin
+                .upgrade
+                .count_run_time(view!(self), |it| self.health.handshake.add_run_time(it));
+            self.check_data();
+            self.assess_members();
         }
         self.update_machine_timer();
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
         self.outbox.tasks.extend(self.startup_log_replay.task(log, commit, &self.applier));
-        if !self.health.own.awaits_rebuild() && !self.outcomes.repairs.has_claims() {
+        if !self.checks.own().awaits_rebuild() && !self.deploys.is_state_in_question() {
             self.take_snapshot_if_due();
-            self.publish_outcomes();
+            publish_outcomes(view!(self), &mut self.applier, &mut self.outbox);
         }
     }
 
@@ -302,7 +315,7 @@ impl<M: StateMachine> Server<M> {
         self.requests.place_again
             || self.snapshots.sending.has_more()
             || self.health.handshake.has_more()
-            || self.health.digests.has_more()
+            || self.checks.digests.has_more()
             || !self.requests.no_ops.held().is_empty()
             || self.has_more_to_apply()
     }
@@ -368,7 +381,8 @@ impl<M: StateMachine> Server<M> {
     /// On the leader, fetches the state machine's earliest timer. Clears the timer if this node is
     /// not the leader or its data is suspect.
     fn update_machine_timer(&mut self) {
-        let may_propose = !self.health.own.withholds_data() && !self.holds_commands();
+        let may_propose =
+            !self.checks.own().withholds_data() && !holds_commands(self.view(), &self.applier);
         match self.leader_log_time.is_some() && may_propose {
             true => self.requests.timers.update(self.raft.replica.log(), &self.applier),
             false => self.requests.timers.clear(),
@@ -382,6 +396,12 @@ impl<M: StateMachine> Server<M> {
         trace::received(&self.raft.replica, self.state(), &input);
         self.raft.step(input);
         self.note_divergence();
+    }
+
+    fn note_divergence(&mut self) {
+        if self.replica().is_halted() {
+            self.record_finding(HealthEvent::Diverged);
+        }
     }
 
     /// Carries out the effects that Raft produced in this event loop iteration, mostly by queueing
@@ -407,11 +427,18 @@ impl<M: StateMachine> Server<M> {
         let installed = restored_snapshot_to_activate.map(|meta| self.install(&meta));
         for (to, term, message) in immediate_messages {
             trace::sent(&self.raft.replica, to, &message);
-            self.send(to, Content::Raft { term, message });
+            self.outbox.send(to, Content::Raft { term, message });
         }
         self.queue_write(installed, write, messages_after_write);
         self.outbox.tasks.extend(entries_to_fetch.into_iter().map(BackgroundTask::Fetch));
-        self.queue_for_snapshot(send_snapshot_to);
+        if !send_snapshot_to.is_empty() {
+            self.snapshots.queue_followers(
+                view!(self),
+                &self.applier,
+                &mut self.outbox,
+                send_snapshot_to,
+            );
+        }
         self.receive_parts(&incoming_snapshots_to_accept);
         if let Some(meta) = snapshot_to_load_into_new_machine {
             self.begin_restore(&meta);
@@ -462,10 +489,5 @@ impl<M: StateMachine> Server<M> {
                 messages_after_sync: parcels.take(),
             });
         }
-    }
-
-    /// Queues a message to another node in the outbox. It does not wait for any disk write.
-    fn send(&mut self, to: NodeId, content: Content) {
-        self.outbox.sends.add(to, self.settings.group, content);
     }
 }

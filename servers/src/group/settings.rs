@@ -6,7 +6,7 @@ use messages::{Boot, ClusterId, GroupId, NodeId, NodeKind};
 use states::Micros;
 
 use crate::group::apply::sessions::Limits;
-use crate::group::health::local_state::Dispute;
+use crate::group::integrity::local_state::Dispute;
 use crate::group::outcomes::Program;
 use crate::storage::KnownIncarnations;
 

@@ -6,9 +6,12 @@
 mod chunks;
 mod exports;
 mod failure_backpressure;
+mod followers;
 mod idle_detection;
 mod obsolete;
+mod pacing;
 mod receiving;
+mod requests;
 mod scrubbing;
 pub mod sending;
 pub mod turns;
@@ -43,6 +46,7 @@ use self::scrubbing::FileIntegrity;
 use self::sending::SnapshotSender;
 use self::turns::{MemberRank, SnapshotTurns};
 use self::witness_snapshots::CompactionPoints;
+pub(super) use self::witness_snapshots::{fitting_budget, witness_part};
 
 /// Initial delay before a failed snapshot is retried.
 const RETRY_DELAY: Micros = Micros(1_000_000);
@@ -65,7 +69,7 @@ const LOG_BYTES_PER_APPLY_MICROSECOND: u64 = 8;
 const MIN_APPLY_TIME_FOR_SNAPSHOT: Micros = Micros(500_000);
 
 /// All of a server's snapshot state: its own snapshots, and transfers to and from other nodes.
-pub(super) struct SnapshotState<M> {
+pub(crate) struct SnapshotState<M> {
     /// This node's newest snapshot, and the scheduling of its next one.
     pub local: LocalSnapshots,
     /// Full copies of a disk-backed state machine, for followers and backups. `None` if in memory.
@@ -78,12 +82,12 @@ pub(super) struct SnapshotState<M> {
     pub sending: SnapshotSender,
     /// For each follower that has no entries yet, the index that its first snapshot must cover.
     /// It is fixed once, so that an interrupted transfer can resume while writes continue.
-    pub first_snapshot_indexes: BTreeMap<NodeId, LogIndex>,
+    first_snapshot_indexes: BTreeMap<NodeId, LogIndex>,
     /// The followers that wait for the snapshot that this node is taking for them.
-    pub awaiting_new_snapshot: Vec<NodeId>,
+    awaiting_new_snapshot: Vec<NodeId>,
     /// Witnesses (voters without a state machine) that were sent a snapshot's metadata so that they
     /// skip ahead to it, each with the deadline for its acknowledgement.
-    pub witness_ack_deadlines: BTreeMap<NodeId, Time>,
+    witness_ack_deadlines: BTreeMap<NodeId, Time>,
     /// The snapshot that is being received from the leader or restored.
     pub receiving: SnapshotReceiver<M>,
     /// If the last snapshot from the leader failed to restore, the commit index at that time.

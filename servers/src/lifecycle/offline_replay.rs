@@ -102,7 +102,12 @@ fn read_as<M: StateMachine>(
         let file = disk.read(storage::OUTCOMES).unwrap_or_default();
         let records = Records::read(&file, cluster, log.last().index);
         applier.set_program(program);
-        applier.set_verifier(Verifier::new(program, records, applier.applied(), is_on_disk));
+        applier.deployment.set_verifier(Verifier::new(
+            program,
+            records,
+            applier.applied(),
+            is_on_disk,
+        ));
     }
     apply_all(applier, &log, read)
 }

@@ -4,7 +4,7 @@
 use states::Micros;
 
 use super::{Action, Context, Phase, Report};
-use crate::group::health::member_health::Integrity;
+use crate::group::integrity::local_state::Integrity;
 use crate::os::log::Level::Warn;
 
 /// How long a node warns after a rebuild, so that monitoring notices a fault that lasted seconds.

@@ -15,7 +15,7 @@ use super::{
     Action, Context, HostAnswer, InspectedNode, LifecycleStatus, ListedHost, Origin, Phase, Report,
     ServiceState, Warning, bootstrap, quarantine, rebuild, takeover,
 };
-use crate::group::health::member_health::Integrity;
+use crate::group::integrity::local_state::Integrity;
 use crate::os::log::Level::Warn;
 use crate::storage::identity::has_hashed_ids;
 

@@ -65,11 +65,11 @@ impl FailureDetector {
         };
         let see = |peer: Option<&PeerStatus>| {
             let id = peer.map_or(status.id, |peer| peer.id);
-            let (condition, sentinel) = server.report_of(id).unzip();
+            let (condition, sentinel) = server.checks().report_of(server.view(), id).unzip();
             let is_down = condition == Some(DataCondition::DivergedState)
                 || peer.is_some_and(|peer| is_away(peer, condition.is_some()));
-            let refuses_clients = server.refuses_clients(id) && status.leader != Some(id);
-            (id, (is_down, refuses_clients, server.kind_of(id)), sentinel)
+            let refuses_clients = server.members().refuses_clients(id) && status.leader != Some(id);
+            (id, (is_down, refuses_clients, server.view().kind_of(id)), sentinel)
         };
         let all = || status.peers.iter().map(Some).chain([None]).map(see);
         let is_published =

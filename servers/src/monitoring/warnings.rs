@@ -34,11 +34,12 @@ use self::sync_latency::SlowSyncs;
 use self::witness::{BudgetUsage, WitnessFacts};
 use crate::group::admission::Overload;
 use crate::group::api::{Status, Trouble};
+use crate::group::deploys::versions::awaited_members;
 use crate::group::health::client_access::AccessMismatch;
-use crate::group::health::digests::MachineWarnings;
-use crate::group::health::local_state::Dispute;
-use crate::group::health::member_health::Integrity;
 use crate::group::health::verdict::{Evidence, Situation, Verdict};
+use crate::group::integrity::digests::MachineWarnings;
+use crate::group::integrity::local_state::Dispute;
+use crate::group::integrity::local_state::Integrity;
 use crate::group::server::Server;
 use crate::histogram::Histogram;
 use crate::machine::StateMachine;
@@ -186,21 +187,21 @@ impl PollInputs {
             disk_round: writer.loop_iteration_if_busy(),
             disk_usage: DiskUsage::default(),
             syncs: writer.take_sync_latencies(),
-            conditions: server.conditions(),
-            integrity: server.integrity(),
-            differing: server.differing_nodes().clone(),
-            dispute: server.dispute(),
+            conditions: server.checks().conditions(server.view()),
+            integrity: server.checks().own().integrity(),
+            differing: server.checks().differing_nodes().clone(),
+            dispute: server.checks().own().dispute(),
             machine: server.machine_warnings(),
-            awaited_for_version: server.awaited_for_version(),
+            awaited_for_version: awaited_members(server.view(), server.sessions().version()),
             is_level_too_low: server.follows_below_min_level(),
             yields: replica.is_in_election_backoff(server.now()),
             unresponsive_leader: server.unresponsive_leader(),
             overload: server.overload(),
-            refusing_clients: server.refusing_clients().to_vec(),
+            refusing_clients: server.members().refusing_members().to_vec(),
             witness: WitnessFacts {
                 roles: Arc::clone(replica.log().roles()),
-                budget: server.budget(),
-                unattainable_budget: server.unattainable_budget(),
+                budget: server.view().witness_budget(),
+                unattainable_budget: server.view().unattainable_witness_budget(),
                 awaited: replica.data_nodes_blocking_writes().to_vec(),
             },
             evidence: server.evidence(),

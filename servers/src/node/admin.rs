@@ -13,9 +13,9 @@ use crate::background::pinned_snapshots::{PartRequest, PinnedSnapshot};
 use crate::background::worker::Worker;
 use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
 use crate::group::api::{Snapshot, SnapshotError};
-use crate::group::health::backups::CheckResult;
 use crate::group::health::client_access::DefaultUser;
-use crate::group::health::digests::{VerifyError, VerifyOutcome};
+use crate::group::integrity::backups::CheckResult;
+use crate::group::integrity::digests::{VerifyError, VerifyOutcome};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::machine::defrag::Pass;
@@ -98,16 +98,21 @@ impl PendingAdminRequests {
                 Some(index) => self.snapshots.push((index, to)),
                 None => send(to, Err(SnapshotError::NothingApplied)),
             },
-            AdminRequest::Export(to) => match server.request_export() {
-                Some(index) => self.exports.push((index, to)),
-                None => send(to, Err(SnapshotError::NothingApplied)),
-            },
+            AdminRequest::Export(to) => {
+                let applied = server.applied();
+                let (snapshots, view) = server.snapshots_mut();
+                match snapshots.request_export(view, applied) {
+                    Some(index) => self.exports.push((index, to)),
+                    None => send(to, Err(SnapshotError::NothingApplied)),
+                }
+            }
             AdminRequest::CheckedExport(to) => {
-                server.request_checked_snapshot();
+                let (checks, view) = server.checks_mut();
+                checks.request_checked_snapshot(view.now);
                 self.checked_exports.push(to);
             }
-            AdminRequest::Digests(index, to) => match server.compares_data() {
-                true => send(to, Ok(server.check_result(index))),
+            AdminRequest::Digests(index, to) => match server.checks().comparison().is_some() {
+                true => send(to, Ok(server.checks().check_result(server.view(), index))),
                 false => send(to, Err(VerifyError::Unsupported)),
             },
             AdminRequest::Diskless(cluster, to) => self.diskless.push((cluster, to)),
@@ -116,7 +121,8 @@ impl PendingAdminRequests {
                 if let Some(source) = part.held.source.take() {
                     return drop(source.send(part)); // a thread that has ended has logged why
                 }
-                server.hold_export(part.held.snapshot.position, part.held.holder());
+                let (snapshots, _) = server.snapshots_mut();
+                snapshots.hold_export(part.held.snapshot.position, part.held.holder());
                 worker.read(part);
             }
             AdminRequest::Order(order, to) => {
@@ -131,10 +137,13 @@ impl PendingAdminRequests {
             AdminRequest::OutdatedArchiver(exists) => server.set_outdated_archiver(exists),
             AdminRequest::ClientAccess(access, user) => server.set_client_access(access, user),
             AdminRequest::ClearRemovedDamage => server.clear_removed_damage(),
-            AdminRequest::Verify(to) => match server.verify() {
-                Ok(asked) => self.checks.push((asked, to)),
-                Err(why) => send(to, Err(why)),
-            },
+            AdminRequest::Verify(to) => {
+                let (checks, view) = server.checks_mut();
+                match checks.verify(view) {
+                    Ok(asked) => self.checks.push((asked, to)),
+                    Err(why) => send(to, Err(why)),
+                }
+            }
         }
     }
 
@@ -150,7 +159,7 @@ impl PendingAdminRequests {
 
     /// Serves the requests that copy the state, unless an entry is half applied.
     pub fn serve_state_requests<M: StateMachine>(&mut self, server: &mut Server<M>) {
-        if !server.is_between_entries() {
+        if !server.applier().is_between_entries() {
             return;
         }
         for (request, to) in self.local.drain(..) {
@@ -172,7 +181,8 @@ impl PendingAdminRequests {
 
     /// Answers the requests for which the server has results.
     pub fn answer<M: StateMachine>(&mut self, server: &mut Server<M>) {
-        if let Some(index) = server.take_checked_snapshot() {
+        let (checks, _) = server.checks_mut();
+        if let Some(index) = checks.take_checked_snapshot() {
             for to in self.checked_exports.drain(..) {
                 match index {
                     Some(index) => self.exports.push((index, to)),
@@ -180,11 +190,12 @@ impl PendingAdminRequests {
                 }
             }
         }
-        let error = server.take_snapshot_error();
-        let of_export = server.take_export_error().or_else(|| error.clone());
+        let (snapshots, _) = server.snapshots_mut();
+        let error = snapshots.local.take_error();
+        let of_export = snapshots.take_export_error().or_else(|| error.clone());
         for (waiting, error, newest) in [
-            (&mut self.snapshots, error, server.intact_snapshot()),
-            (&mut self.exports, of_export, server.export()),
+            (&mut self.snapshots, error, snapshots.intact()),
+            (&mut self.exports, of_export, snapshots.export()),
         ] {
             if let Some(error) = error {
                 waiting.drain(..).for_each(|(_, to)| send(to, Err(error.clone())));
@@ -195,7 +206,7 @@ impl PendingAdminRequests {
             }
         }
         for (asked, to) in std::mem::take(&mut self.checks) {
-            match server.verify_outcome(asked) {
+            match server.checks().verify_outcome(server.view(), asked) {
                 Some(verified) => send(to, Ok(verified)),
                 None => self.checks.push((asked, to)),
             }

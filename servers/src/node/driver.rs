@@ -283,7 +283,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             self.parts.background_worker.demand().note_client_waiting(self.parts.server.now());
         }
         let applied_at = self.apply_committed_entries()?;
-        self.parts.server.check_machine()?;
+        self.parts.server.applier().check()?;
         // Publish before replying, so that a client that has its reply can also see the effects.
         self.publish(applied_at);
         self.dispatch_outbox();
@@ -341,7 +341,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             drained: false,
         };
         turn::take(server, &mut inputs, &mut self.events)?;
-        server.check_machine()?;
+        server.applier().check()?;
         server.check_replay()?;
         // Check for subscribers only after taking the requests: a client may have subscribed just
         // before it submitted one of them, and must see its changes.
@@ -399,7 +399,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Fails all pending client requests at shutdown. If the state machine has failed, returns its
     /// error and sends nothing, because the outbox may hold replies from the failed state.
     fn fail_pending_requests(&mut self) -> Result<(), WalError> {
-        self.parts.server.check_machine()?;
+        self.parts.server.applier().check()?;
         if !self.parts.server.is_drained() {
             warn!("stopped before all requests were answered");
         }

@@ -341,7 +341,7 @@ where
         load_preloaded(opened, settings.server, configured, settings.config, seed, machine, moment);
     let LoadedServer { server, gate, incarnation, wal, identity } =
         loaded.map_err(StartError::Storage)?;
-    server.check_machine().map_err(|error| StartError::Storage(error.into()))?;
+    server.applier().check().map_err(|error| StartError::Storage(error.into()))?;
     let mut on_leadership = settings.on_leadership;
     on_leadership(server.leadership()); // before the first line is logged
     for what in lost {

@@ -62,7 +62,7 @@ impl PeerRegistry {
         let mut calls = BTreeMap::new();
         let mut wanted = BTreeSet::from_iter(server.replica().membership().all());
         self.addresses.forget_announced();
-        for mut caller in server.heard_peers() {
+        for mut caller in server.members().heard_peers() {
             caller.is_deaf &= link(caller.node) != LinkState::Trying;
             wanted.insert(caller.node);
             calls.extend(

@@ -125,7 +125,7 @@ impl Deploy {
         }
         self.reads.retain(|(token, _)| self.cluster.outcome(*token).is_none());
         for id in self.cluster.running() {
-            if self.cluster.server(id).check_machine().is_err() {
+            if self.cluster.server(id).applier().check().is_err() {
                 self.note(format!("node {id} ends, since it is outdated"));
                 self.cluster.stop(id);
             }

@@ -2,9 +2,9 @@
 
 use messages::health::{HealthReport, StateDigest};
 use messages::{LogIndex, Membership, NodeId, Term};
-use servers::group::health::digests::{Digests, QUICK_CHECK_INTERVAL, WithoutMajority};
-use servers::group::health::local_state::OwnHealth;
-use servers::group::health::member_health::Integrity;
+use servers::group::integrity::digests::{Digests, QUICK_CHECK_INTERVAL, WithoutMajority};
+use servers::group::integrity::local_state::OwnHealth;
+use servers::group::integrity::local_state::Integrity;
 use states::{Micros, Time};
 
 const INTERVAL: u64 = 600;

@@ -100,5 +100,5 @@ fn an_older_program_applies_nothing_of_a_later_version() {
     bench.run_for(100);
     upgrade(&mut bench, 3, 1);
     assert_eq!(bench.machine(3).commands, ["old"]);
-    assert!(bench.server(3).check_machine().unwrap_err().to_string().contains("version 2"));
+    assert!(bench.server(3).applier().check().unwrap_err().to_string().contains("version 2"));
 }

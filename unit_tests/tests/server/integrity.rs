@@ -1,12 +1,12 @@
 //! What a node concludes from findings about its own data.
 
 use messages::LogIndex;
-use servers::group::health::local_state::HealthEvent::{
+use servers::group::integrity::local_state::HealthEvent::{
     Agreed, Contradicted, Disputed, Diverged, FirstSegment, Outvoted, QuarantineCalledOff,
     Unopposed,
 };
-use servers::group::health::local_state::{Dispute, HealthAction, HealthEvent, OwnHealth};
-use servers::group::health::member_health::Integrity;
+use servers::group::integrity::local_state::{Dispute, HealthAction, HealthEvent, OwnHealth};
+use servers::group::integrity::local_state::Integrity;
 use servers::storage::Damage;
 
 fn damaged() -> HealthEvent {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
-use servers::group::health::member_health::Integrity;
+use servers::group::integrity::local_state::Integrity;
 use servers::lifecycle::*;
 use servers::storage::{self, Damage, Disk, Identity, Options};
 use simulation::SimulatedDisk;

@@ -11,7 +11,7 @@ use console::exit::{self, Failure};
 use messages::{Operation, SessionId};
 use servers::background::pinned_snapshots::PinnedSnapshot;
 use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError};
-use servers::group::health::member_health::Integrity;
+use servers::group::integrity::local_state::Integrity;
 use servers::group::requests::pending::Placement;
 use servers::os::clock;
 use servers::storage::backup::{self, StandaloneFile};

@@ -23,7 +23,7 @@ use runtime::node_settings::{self, silent_after};
 use runtime::{NotStarted, Security, ports};
 use rustix::net::sockopt;
 use servers::group::api::Trouble;
-use servers::group::health::local_state::Dispute;
+use servers::group::integrity::local_state::Dispute;
 use servers::lifecycle::{LifecycleStatus, StartParameters};
 use servers::machine::StateMachine;
 use servers::net::listen::BoundAddress;

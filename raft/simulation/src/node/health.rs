@@ -3,7 +3,7 @@
 use messages::Term;
 use rand::RngExt;
 use servers::group::background::BackgroundTask;
-use servers::group::health::member_health::Integrity;
+use servers::group::integrity::local_state::Integrity;
 use servers::machine::StateMachine;
 use servers::storage::{self, Disk, ExpectedOwner, Superblock};
 use states::Role;
@@ -120,13 +120,13 @@ impl<M: StateMachine> Node<M> {
     /// Returns whether the node has found a problem with its data or its files.
     pub fn knows_of_damage(&self) -> bool {
         self.server()
-            .map_or(self.has_corrupt_file(), |server| server.integrity() != Integrity::Intact)
+            .map_or(self.has_corrupt_file(), |server| server.checks().own().integrity() != Integrity::Intact)
     }
 
     /// Returns whether the node has warned that it needs new files, or has exited for that reason.
     pub fn needs_repair(&self) -> bool {
         let is_lost = |it| matches!(it, Integrity::DamagedLog | Integrity::WrongData);
-        self.server().map_or(self.flips.has_exited, |server| is_lost(server.integrity()))
+        self.server().map_or(self.flips.has_exited, |server| is_lost(server.checks().own().integrity()))
     }
 
     /// Records that the node has exited, and whether its files were damaged at that time.
@@ -182,7 +182,7 @@ impl<M: StateMachine> Node<M> {
         };
         let will_note =
             || tasks.iter().chain(&up.tasks).any(|it| matches!(it, BackgroundTask::MarkAsWrong));
-        let fault = match up.server.integrity() {
+        let fault = match up.server.checks().own().integrity() {
             Integrity::Diverged => "halts, since a leader contradicts what it has committed",
             Integrity::DamagedLog | Integrity::RemovedDamage if !flips.in_log => {
                 "takes its whole log for damaged"

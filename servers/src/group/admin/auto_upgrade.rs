@@ -8,11 +8,15 @@
 use std::fmt;
 use std::time::Duration;
 
-use messages::NodeId;
 use messages::health::UpgradeConsent;
+use messages::{Level, NodeId};
 use states::{Micros, Time};
 
 use crate::group::settings::ServerSettings;
+use crate::group::view::{ClusterView, REPORT_GAP};
+
+/// Interval at which a leader checks whether the automatic upgrade is due.
+const CHECK_INTERVAL: Micros = Micros(1_000_000);
 
 /// Maximum time beyond a heartbeat interval that lies between two turns of a node that is running.
 const MAX_TURN_DELAY: Micros = Micros(2_000_000);
@@ -91,11 +95,11 @@ pub(crate) struct AutoUpgrade {
     delay: Option<Micros>,
     /// For how long this node has run a program that supports the newest level. `None` unless the
     /// log is at a lower level that is served.
-    pub run_time: Option<Micros>,
+    run_time: Option<Micros>,
     last_turn: Option<Time>,
     pub has_outdated_archiver: bool,
     /// When a leader next checks whether the upgrade is due.
-    pub next_check: Time,
+    next_check: Time,
 }
 
 impl AutoUpgrade {
@@ -109,13 +113,6 @@ impl AutoUpgrade {
         }
     }
 
-    /// Returns for how long this node has run since the last call. The clock also advances while
-    /// the process is frozen or its host is suspended, so a long gap counts only in part.
-    pub fn take_elapsed(&mut self, now: Time, heartbeat: Micros) -> Micros {
-        let last = self.last_turn.replace(now).unwrap_or(now);
-        (now - last).min(Micros(heartbeat.0 + MAX_TURN_DELAY.0))
-    }
-
     /// Returns the consent that this node reports to its leader.
     pub fn consent(&self) -> UpgradeConsent {
         match (self.run_time, self.delay) {
@@ -126,4 +123,62 @@ impl AutoUpgrade {
             (Some(run), Some(delay)) => UpgradeConsent::After(delay.0.saturating_sub(run.0)),
         }
     }
+
+    /// Counts the time since the last turn towards this node's consent. `add_run_time` stores it,
+    /// and returns the total.
+    pub fn count_run_time(
+        &mut self,
+        view: ClusterView,
+        add_run_time: impl FnOnce(Micros) -> Micros,
+    ) {
+        let last = self.last_turn.replace(view.now).unwrap_or(view.now);
+        let longest = Micros(view.replica().config.heartbeat.0 + MAX_TURN_DELAY.0);
+        self.run_time = awaits_upgrade(view).then(|| add_run_time((view.now - last).min(longest)));
+    }
+
+    /// Returns what the automatic upgrade waits for, if this node leads below the newest level.
+    pub fn pending(&self, view: ClusterView) -> Option<PendingUpgrade> {
+        let members = || view.replica().membership().all();
+        (view.leads() && awaits_upgrade(view))
+            .then(|| plan(members().map(|node| self.readiness_of(view, node))))
+    }
+
+    /// Returns a member that knows of an archiver which a rise to the newest level would stop, if
+    /// this node leads below that level.
+    pub fn member_with_older_archiver(&self, view: ClusterView) -> Option<NodeId> {
+        let PendingUpgrade::WaitsFor(members) = self.pending(view)? else { return None };
+        let found = members.into_iter().find(|(_, why)| *why == UpgradeBlocker::OlderArchiver);
+        found.map(|(member, _)| member)
+    }
+
+    fn readiness_of(&self, view: ClusterView, node: NodeId) -> MemberReadiness {
+        let (supported, consent) = if node == view.replica().id {
+            (Some(Level::NEWEST), self.consent())
+        } else {
+            let report = view.peers.current_report(node);
+            (
+                view.state().max_supported_level(node).filter(|_| view.hears(node, REPORT_GAP)),
+                report.map_or(UpgradeConsent::Unknown, |report| report.upgrade_consent),
+            )
+        };
+        MemberReadiness {
+            node,
+            supports_level: supported.map(|level| level >= Level::NEWEST),
+            consent,
+        }
+    }
+
+    /// Returns whether this node leads, and should raise the level now because all members consent.
+    #[inline]
+    pub fn take_due(&mut self, view: ClusterView) -> bool {
+        if view.now < self.next_check {
+            return false;
+        }
+        self.next_check = view.now + CHECK_INTERVAL;
+        self.pending(view) == Some(PendingUpgrade::In(Duration::ZERO))
+    }
+}
+
+fn awaits_upgrade(view: ClusterView) -> bool {
+    (Level::OLDEST_SERVED..Level::NEWEST).contains(&view.replica().log().level())
 }

@@ -8,31 +8,18 @@ pub mod auto_upgrade;
 pub mod levels;
 pub mod requests;
 
-use messages::NodeId;
-use messages::health::ClientAccess;
 use states::Time;
 
 use self::auto_upgrade::AutoUpgrade;
 use self::requests::AdminRequests;
-use crate::group::health::client_access::{AccessMismatch, DefaultUser};
 use crate::group::settings::ServerSettings;
 
 /// A server's admin requests, and the state from which it decides to make its own.
 pub(super) struct AdminTables {
     pub requests: AdminRequests,
     pub upgrade: AutoUpgrade,
-    /// When this node may next propose a version of the application.
-    pub next_version_proposal: Time,
     /// When this node may next try to log the initial members.
     pub next_log_members_attempt: Time,
-    /// Whom this node's settings admit at its client port.
-    pub client_access: ClientAccess,
-    /// The `default` user, if this node has a client port and knows the users.
-    pub default_user: Option<DefaultUser>,
-    /// The members that refuse clients, as of the last comparison.
-    pub refusing_clients: Vec<(NodeId, AccessMismatch)>,
-    /// When the members' settings are next compared.
-    pub next_access_comparison: Time,
     /// The node is about to stop, and gives up leadership if another node can lead.
     pub is_retiring: bool,
     /// The node refuses new batches.
@@ -44,12 +31,7 @@ impl AdminTables {
         AdminTables {
             requests: AdminRequests::new(settings.max_busy),
             upgrade: AutoUpgrade::new(settings),
-            next_version_proposal: now,
             next_log_members_attempt: now,
-            client_access: ClientAccess::Unknown,
-            default_user: None,
-            refusing_clients: Vec::new(),
-            next_access_comparison: now,
             is_retiring: false,
             is_stopping: false,
         }

@@ -7,10 +7,11 @@
 //! only the queries of that entry's own batch may see the state machine. While `interrupted_read`
 //! is set, no entry is applied.
 
+mod checks;
 mod finished;
 mod items;
 mod on_disk;
-mod outcomes;
+
 mod proposals;
 mod reads;
 mod replayed_entries;
@@ -27,15 +28,16 @@ use states::{Log, Micros, RequestId};
 pub use self::finished::FinishedRequest;
 pub use self::items::Change;
 use self::items::{apply_item, command_of, items_of, origin_of, prefetch};
-use self::outcomes::Deployment;
-pub use self::outcomes::hash_state;
+
 use self::reads::InterruptedRead;
 pub use self::reads::ReadTime;
 use self::replies::Replies;
 use crate::group::admission::costs::Costs;
 use crate::group::apply::sessions::Sessions;
 use crate::group::apply::turn_deadline::EndTurnFlag;
-use crate::group::outcomes::verifier::{EntryOutcome, Verifier};
+
+use crate::group::outcomes::deployment::Deployment;
+use crate::group::outcomes::verifier::EntryOutcome;
 use crate::group::requests::pending::{Request, Requests};
 use crate::group::snapshots::{ReplicatedState, TaggedChunks};
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine};
@@ -92,8 +94,8 @@ pub struct Applier<M> {
     prefetched: usize,
     /// Number of upcoming single-query batches that the state machine has already prefetched.
     prefetched_reads: usize,
-    deployment: Deployment,
-    verifier: Option<Box<Verifier>>,
+    /// Checks that an application's program reproduces the recorded outcomes.
+    pub(crate) deployment: Deployment,
     /// The changes that subscribers have not been sent yet; `None` if there are no subscribers.
     pub(in crate::group) changes: Option<Vec<Change>>,
 }
@@ -148,7 +150,7 @@ impl<M: StateMachine> Applier<M> {
             prefetched: 0,
             prefetched_reads: 0,
             deployment: Deployment::new(snapshot.is_none()),
-            verifier: None,
+
             changes: None,
         }
     }
@@ -238,7 +240,14 @@ impl<M: StateMachine> Applier<M> {
     /// Returns a copy of state machine and sessions as they are after `applied`, or `None` in the
     /// middle of an entry, while the machine is unloaded, or while its state is in doubt.
     pub fn snapshot(&mut self) -> Option<Box<dyn Chunks>> {
-        if !self.is_between_entries() || !self.check_before_snapshot() {
+        if !self.is_between_entries()
+            || !(self.is_stateless
+                || self.deployment.check_before_snapshot(
+                    &mut self.machine,
+                    self.applied,
+                    self.level,
+                ))
+        {
             return None;
         }
         (self.logged, self.worked, self.has_taken_snapshot) = (0, Micros(0), true);
@@ -247,7 +256,7 @@ impl<M: StateMachine> Applier<M> {
 
     /// Returns the steps of a digest of state machine and sessions as they are now.
     pub fn deep_digest(&mut self) -> DigestSteps {
-        let omits_replies = self.active_verifier().is_some()
+        let omits_replies = self.deployment.active_verifier(self.level).is_some()
             || (self.level >= Level::TWELFTH && self.machine.is_typed());
         Box::new(self.sessions.digest_steps(omits_replies).chain(self.machine.deep_digest()))
     }
@@ -279,9 +288,7 @@ impl<M: StateMachine> Applier<M> {
         self.restart_interrupted_read();
         self.changes.iter_mut().for_each(|changes| changes.push(Change::Reset));
         self.replies.clear();
-        self.verifier.iter_mut().for_each(|verifier| verifier.on_state_replaced(applied));
-        (self.deployment.is_pristine, self.deployment.owes_reset) = (false, false);
-        self.deployment.formed_at = None;
+        self.deployment.on_state_replaced(applied);
         self.announce_version();
     }
 
@@ -345,7 +352,12 @@ impl<M: StateMachine> Applier<M> {
             if let Some(done) = done {
                 // Replies that differ from the leader's are as unknown as those of a repeated
                 // batch.
-                let is_repeated = !self.check_outcome(entry, done.outcome) || done.is_repeated;
+                let agrees = self.deployment.check_outcome(
+                    entry.position.index,
+                    items_of(entry),
+                    done.outcome,
+                );
+                let is_repeated = !agrees || done.is_repeated;
                 self.logged += entry.size() as u64;
                 let own = self.own_request(entry, requests).filter(|_| !is_repeated);
                 self.complete_proposals(entry.position, own, is_repeated, &mut finished);
@@ -399,7 +411,8 @@ impl<M: StateMachine> Applier<M> {
             let origin = origin_of(entry);
             let is_repeated = origin.is_some_and(|origin| !self.sessions.admit(origin));
             let items = if is_repeated { &[] } else { items_of(entry) };
-            let outcome = self.begin_items(entry.position.index, items);
+            let rules = (self.level, self.sessions.version());
+            let outcome = self.deployment.begin_items(&mut self.machine, rules, at.index, items);
             self.progress = Some(Progress { is_repeated, outcome, ..Progress::default() });
         } else {
             self.machine.on_resumed();

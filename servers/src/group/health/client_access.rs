@@ -4,8 +4,18 @@
 //! that looks for the leader. The nodes report these settings, and each judges all of them against
 //! its own copy of the `default` user. Reporting the resulting logins instead would make the nodes
 //! differ for a moment after each change of that user.
+//!
+//! A node that refuses clients still campaigns. It may have the longest log, or all nodes may refuse
+//! clients, and an operator needs a leader to repair that.
 
 use messages::health::{ClientAccess, PasswordFingerprint};
+use messages::{NodeId, NodeKind};
+use states::{Micros, Time};
+
+use crate::group::view::ClusterView;
+
+/// Maximum time until a comparison notices a change of the members.
+const COMPARISON_INTERVAL: Micros = Micros(1_000_000);
 
 /// What the replicated state says about logging in as the `default` user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -107,5 +117,66 @@ impl DefaultUser {
             }
         };
         is_admitted_by_settings || self.has_password(client.password)
+    }
+}
+
+/// Compares the members' settings with the `default` user.
+#[derive(Debug, Default)]
+pub(crate) struct AccessComparison {
+    /// Whom this node's settings admit at its client port.
+    own: ClientAccess,
+    /// The `default` user, if this node has a client port and knows the users.
+    default_user: Option<DefaultUser>,
+    /// The members that refuse clients, as of the last comparison.
+    refusing: Vec<(NodeId, AccessMismatch)>,
+    next_comparison: Time,
+}
+
+impl AccessComparison {
+    /// Returns whom this node's settings admit.
+    pub fn own(&self) -> ClientAccess {
+        self.own
+    }
+
+    pub fn set_own(&mut self, access: ClientAccess, user: Option<DefaultUser>) {
+        (self.own, self.default_user) = (access, user);
+        self.compare_soon();
+    }
+
+    pub fn compare_soon(&mut self) {
+        self.next_comparison = Time(0);
+    }
+
+    /// Finds the members that refuse clients, after each report and otherwise once in a while.
+    #[inline]
+    pub fn compare_if_due(&mut self, view: ClusterView) {
+        if view.now >= self.next_comparison {
+            self.next_comparison = view.now + COMPARISON_INTERVAL;
+            self.refusing = self.find_refusing_members(view);
+        }
+    }
+
+    fn find_refusing_members(&self, view: ClusterView) -> Vec<(NodeId, AccessMismatch)> {
+        let Some(user) = &self.default_user else { return Vec::new() };
+        let access_of = |node| match node == view.replica().id {
+            true => self.own,
+            false => view.peers.client_access(node),
+        };
+        let voters = Vec::from_iter(view.roster().data_voters().map(access_of));
+        let judge = |node| {
+            // A standby serves the clients of another site.
+            let peers = if view.kind_of(node) == NodeKind::Standby { &[] } else { &voters[..] };
+            Some((node, user.mismatch(access_of(node), peers)?))
+        };
+        view.replica().membership().all().filter_map(judge).collect()
+    }
+
+    /// Returns the members that refuse clients, as far as this node knows.
+    pub fn refusing_members(&self) -> &[(NodeId, AccessMismatch)] {
+        &self.refusing
+    }
+
+    pub fn refuses_clients(&self, node: NodeId) -> bool {
+        self.refusing.iter().any(|(refusing, _)| *refusing == node)
     }
 }

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use messages::{Boot, LogIndex, MemberRoles, NodeId, NodeKind, Term, WitnessDiskBudget};
 use states::{Micros, Replica, Time, WallTime};
 
+use crate::group::integrity::local_state::Integrity;
+
 /// Minimum time that a member is given to store an entry after others have committed it.
 const GRACE: Micros = Micros(1_000_000);
 
@@ -69,36 +71,6 @@ impl fmt::Display for UnhealthyReason {
     }
 }
 
-/// What a node has found out about its data and files.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Integrity {
-    /// The node's data and files have failed no check.
-    #[default]
-    Intact,
-    /// A majority holds other data, but may have copied it from one wrong node.
-    Suspect,
-    /// Another data voter holds other data, and no majority decides between the two.
-    Disputed,
-    /// The data is disputed, and the node is ready to rebuild its state from its files.
-    RebuildDue,
-    /// The log on disk is damaged, so the node could not start again.
-    DamagedLog,
-    /// Compaction has removed the damaged segments. To the other nodes the log is still damaged,
-    /// until the lifecycle has confirmed that it will not quarantine the files for that.
-    RemovedDamage,
-    /// A confirmed majority holds other data.
-    WrongData,
-    /// The node holds committed entries that its leader lacks, and may have the only true copy.
-    Diverged,
-}
-
-impl Integrity {
-    /// Returns whether the node should replace its files by those of the others.
-    pub fn needs_quarantine(self) -> bool {
-        matches!(self, Integrity::DamagedLog | Integrity::WrongData)
-    }
-}
-
 /// The internal part of a node's status. Applications that embed a node see its
 /// [`Status`](crate::group::api::Status), but not this type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,6 +124,14 @@ pub struct Versions {
     /// While the log's version is below this node's, the lowest version among the members that this
     /// node hears.
     pub lowest: u32,
+}
+
+/// The part of a [`SelfCheck`] that concerns an application's program.
+pub(crate) struct ProgramCheck {
+    /// The program has reproduced the recorded state.
+    pub is_verified: bool,
+    pub refusal: Option<String>,
+    pub versions: Versions,
 }
 
 /// How much of its log a leader expects of healthy members. Under load, the slowest follower always

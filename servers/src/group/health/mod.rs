@@ -1,87 +1,93 @@
-//! Whether this node's data can be trusted.
+//! Which members are healthy, and whether the cluster as a whole is.
 //!
-//! Three checks look for faults:
-//! - [`digests`]: does the node hold the same data as the others?
-//! - `scrub`: are its files still intact?
-//! - `handshake`: is its data directory an older copy?
-//!
-//! `local_state` keeps the node's verdict on itself, [`member_health`] defines a healthy member, and [`report`] is
-//! what the lifecycle is told. `backups` lets a backup be compared with other nodes. [`verdict`]
-//! judges the cluster as a whole, and [`client_access`] finds the nodes that refuse its clients.
+//! [`member_health`] defines a healthy member, and `assessment` applies that to this node and, at a
+//! leader, to all members. [`verdict`] judges the cluster from that evidence, and
+//! [`membership_guard`] a change of its members. `handshake` finds a data directory that is an older
+//! copy, and [`client_access`] the nodes that refuse clients. [`report`] is what the lifecycle is
+//! told. The checks of the data itself are in [`integrity`](super::integrity).
 
-pub mod backups;
+pub(super) mod assessment;
 pub mod client_access;
-pub mod digests;
+mod evidence;
 pub(super) mod handshake;
-pub mod local_state;
+mod incarnations;
 pub mod member_health;
 pub mod membership_guard;
 mod new_voters;
 pub mod report;
-pub(super) mod scrub;
+mod standby_lags;
 pub mod verdict;
 
-use std::collections::BTreeMap;
-
-use messages::{LogTime, NodeId};
 use states::{Replica, Time};
 
-use self::backups::{CheckResults, CheckedSnapshot};
-use self::digests::{Comparison, Digests};
+use self::assessment::Assessment;
+use self::client_access::AccessComparison;
 use self::handshake::Handshake;
-use self::local_state::OwnHealth;
 use self::member_health::Watermark;
 use self::new_voters::NewVoters;
-use self::scrub::ScrubSchedule;
+use self::standby_lags::StandbyLags;
+use crate::group::integrity::local_state::OwnHealth;
 use crate::group::settings::ServerSettings;
+use crate::group::view::ClusterView;
 
-/// A server's state concerning its own health and that of other nodes.
+/// What a node remembers about the health of the members.
 pub(super) struct HealthTables {
-    pub own: OwnHealth,
-    pub digests: Digests,
-    /// How the nodes compare their data, if they do.
-    pub comparison: Option<Comparison>,
-    pub results: CheckResults,
-    pub checked_snapshot: CheckedSnapshot,
-    pub scrub: ScrubSchedule,
-    /// The earliest time at which disputed data is rebuilt.
-    pub rebuild_at: Time,
     pub handshake: Handshake,
-    pub watermark: Watermark,
-    pub new_voters: NewVoters,
-    /// Since when this node leads, if it does.
-    pub led_since: Option<Time>,
+    pub access: AccessComparison,
+    pub standby_lags: StandbyLags,
+    watermark: Watermark,
+    new_voters: NewVoters,
     /// When a leader next passes its observations of the other voters to the Raft core.
-    pub next_observation: Time,
-    /// At a leader, the time of the oldest entry that each standby lacks.
-    pub lacks_since: BTreeMap<NodeId, LogTime>,
+    next_observation: Time,
 }
 
 impl HealthTables {
     pub fn new(settings: &ServerSettings, replica: &Replica, now: Time) -> HealthTables {
         HealthTables {
-            own: OwnHealth::new(
-                settings.is_wrong,
-                settings.known_incarnations.is_suspect(),
-                settings.is_disputed.then(|| settings.first_dispute_stage.after_restart()),
-            ),
-            digests: Digests::new(settings.verify_every),
-            comparison: None,
-            results: CheckResults::default(),
-            checked_snapshot: CheckedSnapshot::default(),
-            scrub: ScrubSchedule::new(settings.verify_every, now),
-            rebuild_at: now,
             handshake: Handshake::new(
                 settings.incarnation,
                 settings.address.clone(),
                 settings.known_incarnations.clone(),
                 replica,
             ),
+            access: AccessComparison::default(),
+            standby_lags: StandbyLags::default(),
             watermark: Watermark::default(),
             new_voters: NewVoters::new(replica.membership()),
-            led_since: None,
             next_observation: now,
-            lacks_since: BTreeMap::new(),
         }
+    }
+
+    /// Returns the facts by which members are judged.
+    pub fn assess<'a>(&'a self, view: ClusterView<'a>, own: &'a OwnHealth) -> Assessment<'a> {
+        Assessment { view, own, tables: self }
+    }
+
+    /// Follows the membership, and how far a healthy member's log must reach.
+    pub fn advance(&mut self, view: ClusterView) {
+        self.new_voters.update(view.replica().membership(), view.now);
+        if view.leads() {
+            self.watermark.advance(view.now, view.replica());
+        }
+    }
+
+    /// Notes that a member has sent its health report.
+    pub fn on_report(&mut self, now: Time) {
+        self.next_observation = now;
+        self.access.compare_soon();
+    }
+
+    /// Returns whether a leader must update its observations, and if so counts that as done. It must
+    /// when it is elected, after each health report, and otherwise once in each heartbeat interval.
+    pub fn take_due_observation(&mut self, view: ClusterView) -> bool {
+        if !view.leads() {
+            self.next_observation = Time(0);
+            return false;
+        }
+        let is_due = view.now >= self.next_observation;
+        if is_due {
+            self.next_observation = view.now + view.replica().config.heartbeat;
+        }
+        is_due
     }
 }

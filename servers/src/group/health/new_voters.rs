@@ -7,7 +7,7 @@ use std::sync::Arc;
 use messages::{Membership, NodeId};
 use states::{Micros, Time};
 
-use super::digests::QUICK_CHECK_INTERVAL;
+use crate::group::integrity::digests::QUICK_CHECK_INTERVAL;
 
 /// Time in which every member learns of a change, and sends its next report.
 const REPORT_DELAY: Micros = Micros(2 * QUICK_CHECK_INTERVAL.0);

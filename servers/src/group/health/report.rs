@@ -8,7 +8,8 @@ use messages::{
 use states::Micros;
 
 use crate::group::api::{PeerStatus, Status};
-use crate::group::health::member_health::{Integrity, SelfCheck};
+use crate::group::health::member_health::SelfCheck;
+use crate::group::integrity::local_state::Integrity;
 
 /// A node's view of itself and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,23 +1,27 @@
 //! Lets the best voter lead.
 //!
-//! [`choice`] decides, from facts about each voter. The other modules only find those facts:
-//! [`slow_disk`], `link_trials` and `priority`. A node tells the others its own [`Handicap`], so
+//! [`choice`] decides, from facts about each voter. `contenders` gathers those facts, and
+//! [`slow_disk`], `link_trials` and `priority` detect some of them. A node tells the others its own [`Handicap`], so
 //! that every leader ranks the voters alike.
 
 pub mod choice;
+pub(super) mod contenders;
 pub(super) mod link_trials;
 pub(super) mod priority;
 pub mod slow_disk;
 
 use messages::health::Handicap;
-use messages::{NodeId, Term};
+use messages::{Content, Level, NodeId, Term};
 use states::{Micros, Time};
 
-use self::choice::{Attempts, Choice, Contender, Drawback, choose};
+use self::choice::{Attempts, Drawback};
 use self::link_trials::LinkTrials;
 use self::priority::Offers;
 use self::slow_disk::SlowDisk;
+use crate::group::health::assessment::Assessment;
+use crate::group::outbox::Outbox;
 use crate::group::settings::ServerSettings;
+use crate::group::view::ClusterView;
 use crate::os::log::{info, warn};
 
 /// How long a node reports slow links after it has lost its trials. Only a leader holds any, so it
@@ -30,9 +34,9 @@ pub(super) struct LeadershipTables {
     pub slow_disk: SlowDisk,
     pub trials: LinkTrials,
     /// The handicap in this node's health reports.
-    pub reported_handicap: Handicap,
+    reported_handicap: Handicap,
     /// This leader cannot serve writes, and does not reach the only nodes that could take over.
-    pub must_step_down: bool,
+    must_step_down: bool,
     max_busy: Micros,
     /// Since when backpressure has kept this node from applying entries, if it does.
     throttled_since: Option<Time>,
@@ -65,14 +69,59 @@ impl LeadershipTables {
             || self.throttled_since.is_some_and(|since| now > since + self.max_busy);
     }
 
-    /// Notes that this leader has lost its link trials.
-    pub fn observe_slow_links(&mut self, now: Time) {
-        self.has_slow_links_until = now + SLOW_LINKS_MEMORY;
+    /// Advances the link trials. If this leader has lost them, returns the voters whose links are
+    /// much faster.
+    #[inline]
+    pub fn advance_trials(
+        &mut self,
+        view: ClusterView,
+        outbox: &mut Outbox,
+    ) -> Option<Vec<NodeId>> {
+        let faster = self.trials.advance(view.raft, view.now);
+        if faster.is_some() {
+            self.has_slow_links_until = view.now + SLOW_LINKS_MEMORY;
+        }
+        self.send_trial_messages(view, outbox);
+        faster
+    }
+
+    pub fn send_trial_messages(&mut self, view: ClusterView, outbox: &mut Outbox) {
+        for (to, message) in self.trials.take_messages() {
+            if view.replica().log().level() >= Level::FOURTEENTH {
+                outbox.send(to, Content::LinkTrial(message));
+            }
+        }
+    }
+
+    /// Returns the leader if the requests that this node forwards to it keep timing out.
+    pub fn unresponsive_leader(&self, view: ClusterView) -> Option<NodeId> {
+        let leader = view.state().leader(view.replica());
+        leader.filter(|_| self.trials.forwards_time_out(view.now))
+    }
+
+    /// Updates the handicap that this node reports. Returns whether it has changed.
+    pub fn update_handicap(&mut self, now: Time) -> bool {
+        let handicap = self.handicap(now);
+        std::mem::replace(&mut self.reported_handicap, handicap) != handicap
+    }
+
+    pub fn reported_handicap(&self) -> Handicap {
+        self.reported_handicap
+    }
+
+    /// Finds out whether this node must step down, although no transfer can succeed.
+    #[inline]
+    pub fn update_step_down(&mut self, members: Assessment) {
+        self.must_step_down = self.is_held_up && contenders::has_only_cut_off_successors(members);
+    }
+
+    pub fn must_step_down(&self) -> bool {
+        self.must_step_down
     }
 
     /// Returns what the others should hold against this node. A slow disk or link counts for a
     /// while after it was last seen, or one that comes and goes would move the leadership each time.
-    pub fn handicap(&self, now: Time) -> Handicap {
+    fn handicap(&self, now: Time) -> Handicap {
         match () {
             () if self.is_held_up => Handicap::HeldUp,
             () if now < self.has_slow_links_until => Handicap::SlowLinks,
@@ -82,23 +131,9 @@ impl LeadershipTables {
     }
 
     /// Returns the gravest fault of the disk or the snapshots that this node has right now.
-    pub fn present_fault(&self) -> Option<Drawback> {
+    fn present_fault(&self) -> Option<Drawback> {
         let slow_disk = self.slow_disk.lags().then_some(Drawback::SlowDisk);
         self.is_held_up.then_some(Drawback::HeldUp).or(slow_disk)
-    }
-
-    /// Decides whether the leader of this term should give way.
-    pub fn choose(
-        &self,
-        term: Term,
-        leader: &Contender,
-        others: &[Contender],
-        now: Time,
-    ) -> Choice {
-        match &self.attempts {
-            (of, attempts) if *of == term => choose(leader, others, attempts, now),
-            _ => choose(leader, others, &Attempts::default(), now),
-        }
     }
 
     /// Records and logs that a transfer begins.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use messages::{Content, LogIndex, NodeId};
-use states::Role;
+use states::{Config, Role};
 
 use super::Server;
 use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
@@ -19,12 +19,13 @@ impl<M: StateMachine> Server<M> {
     /// [`Server::finished_admin_requests`] has the result.
     pub fn administer(&mut self, order: Order) -> u64 {
         if let Order::Change(wanted) = &order
-            && let Some(voter) = self.voter_blocking_change(wanted)
+            && let Some(voter) =
+                self.members().voter_blocking_change(wanted, &self.status(), self.evidence())
         {
             return self.admin.requests.refuse(AdminError::Lags(voter));
         }
         if order == Order::RaiseLevel
-            && let Some(member) = self.member_with_older_archiver()
+            && let Some(member) = self.admin.upgrade.member_with_older_archiver(self.view())
         {
             return self.admin.requests.refuse(AdminError::OlderArchiver(member));
         }
@@ -41,22 +42,18 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn advance_admin(&mut self) {
         self.update_campaign_eligibility();
         self.log_members();
-        self.raise_level_if_due();
+        if self.admin.upgrade.take_due(view!(self)) {
+            self.administer(Order::RaiseLevel);
+        }
         self.step_admin_requests();
-    }
-
-    /// Returns whether snapshots have failed for so long that this node refuses writes as a leader.
-    pub(super) fn lacks_snapshots(&self) -> bool {
-        self.snapshots.local.machine_failure().is_some()
-            && self.snapshots.local.is_log_over_twice_budget(self.applier.bytes_since_snapshot())
     }
 
     /// Tells the Raft core whether this node must not campaign, because it is unfit to lead.
     pub(super) fn update_campaign_eligibility(&mut self) {
-        let (own, is_unfit) = (&self.health.own, self.is_unfit_to_decide());
+        let (own, is_unfit) = (self.checks.own(), self.deploys.is_unfit_to_decide(self.view()));
         let awaits_rebuild = own.awaits_rebuild() && self.state().role() != Role::Leader;
         self.raft.replica.set_campaigning_disabled(
-            self.leadership.must_step_down
+            self.leadership.must_step_down()
                 || own.is_wrong_or_suspect()
                 || awaits_rebuild
                 || is_unfit,
@@ -71,7 +68,7 @@ impl<M: StateMachine> Server<M> {
         if members.version == 0
             && members.all().any(|node| replica.log().latest_fence_index(node) > LogIndex(0))
             && self.settings.initial_voters.as_ref() == Some(&members.voters)
-            && self.has_committed_as_leader()
+            && self.view().has_committed_as_leader()
             && self.now >= self.admin.next_log_members_attempt
         {
             let members = Arc::clone(members);
@@ -91,7 +88,8 @@ impl<M: StateMachine> Server<M> {
         let Some(leader) = self.leadership().leader else { return };
         if leader != self.replica().id {
             if !self.replica().config.is_plain_protocol() {
-                self.send(leader, Content::OfferToLeadWithPriority(OPERATOR_REQUEST_PRIORITY));
+                self.outbox
+                    .send(leader, Content::OfferToLeadWithPriority(OPERATOR_REQUEST_PRIORITY));
             }
         } else if !self.admin.requests.has_transfer() {
             self.administer(Order::HandOver(None));
@@ -105,5 +103,34 @@ impl<M: StateMachine> Server<M> {
         {
             self.ask_for_transfer();
         }
+    }
+
+    /// Records whether an archiver of an older version holds the level back.
+    pub fn set_outdated_archiver(&mut self, has_outdated_archiver: bool) {
+        self.admin.upgrade.has_outdated_archiver = has_outdated_archiver;
+    }
+
+    /// Sets whether this node ignores its peers, and sends them no Raft messages. Its log then stays
+    /// as it is during and after a forced takeover.
+    pub fn detach(&mut self, is_detached: bool) {
+        self.settings.is_detached = is_detached;
+    }
+
+    /// Returns whether the cluster may still be at a level at which this version does not serve. A
+    /// node that replays its log or catches up knows the cluster's level from its data directory.
+    pub(super) fn is_below_min_level(&self) -> bool {
+        let Config { first_level, min_level, .. } = self.replica().config;
+        let applied = self.applier.level().max(self.health.handshake.highest_applied_level());
+        applied.max(first_level) < min_level
+    }
+
+    /// Returns whether this node follows a leader that has not raised the log to the minimum level,
+    /// which a leader of this version does with its first entry.
+    pub(crate) fn follows_below_min_level(&self) -> bool {
+        let (replica, log) = (self.replica(), self.replica().log());
+        self.is_below_min_level()
+            && log.level() < replica.config.min_level
+            && log.last().term == replica.term()
+            && self.state().has_active_leader(replica)
     }
 }

@@ -1,11 +1,12 @@
 //! Routes the results of background tasks to the table that handles each, or to the Raft core.
 
-use messages::{Content, Entry};
+use messages::{Content, Entry, LogPosition};
 use states::{Fetch, Input};
 
 use super::Server;
 use crate::group::background::BackgroundEvent;
 use crate::machine::StateMachine;
+use crate::storage::scrub::Found;
 
 impl<M: StateMachine> Server<M> {
     pub(super) fn on_background_event(&mut self, event: BackgroundEvent) {
@@ -31,12 +32,17 @@ impl<M: StateMachine> Server<M> {
                 let (term, read) = (self.replica().term(), (to, position, offset));
                 match self.snapshots.sending.on_read(self.now, term, self.raft.state(), read, bytes)
                 {
-                    Some(Ok(part)) => self.send(to, Content::SnapshotPart(part)),
+                    Some(Ok(part)) => self.outbox.send(to, Content::SnapshotPart(part)),
                     Some(Err(failed)) => {
                         if self.snapshot().is_some_and(|newest| newest.position == position) {
                             self.snapshots.local.request_scrub();
                         }
-                        self.discard_export(position);
+                        self.snapshots.discard_export(
+                            view!(self),
+                            &self.applier,
+                            &mut self.outbox,
+                            position,
+                        );
                         self.step(failed);
                     }
                     None => {}
@@ -47,11 +53,16 @@ impl<M: StateMachine> Server<M> {
                 self.startup_log_replay.on_loaded(piece, entries, &mut self.applier);
             }
             BackgroundEvent::Restored => self.on_restored(),
-            BackgroundEvent::Digested(digest) => self.on_digested(digest),
-            BackgroundEvent::StateHashed(index, digest) => self.on_state_hashed(index, digest),
-            BackgroundEvent::NotDigested(check, why) => self.health.digests.on_failure(check, why),
+            BackgroundEvent::Digested(digest) => {
+                self.checks.on_digest(digest, &mut self.applier.machine, &mut self.outbox);
+                self.act_on_findings();
+            }
+            BackgroundEvent::StateHashed(index, digest) => {
+                self.applier.deployment.on_costly_digest(index, digest)
+            }
+            BackgroundEvent::NotDigested(check, why) => self.checks.digests.on_failure(check, why),
             BackgroundEvent::Scrub(only, found) => {
-                self.health.scrub.on_read(only, self.now);
+                self.checks.on_scrub_finished(only, self.now);
                 self.on_scrub(only, found);
             }
             BackgroundEvent::Probed(found) => self.on_scrub(None, found),
@@ -67,9 +78,16 @@ impl<M: StateMachine> Server<M> {
         if entries.is_empty() && is_unapplied {
             self.startup_log_replay.unreadable = Some(fetch.first);
         } else if entries.is_empty() && covered < Some(fetch.first.index) {
-            self.health.scrub.request();
+            self.checks.request_scrub();
             self.request_snapshot();
         }
         self.step(Input::EntriesFetched(fetch, entries));
+    }
+
+    fn on_scrub(&mut self, only: Option<LogPosition>, mut found: Found) {
+        let snapshots = std::mem::take(&mut found.snapshots);
+        self.outbox.tasks.extend(self.snapshots.local.on_scrub_finished(only, snapshots));
+        self.checks.on_log_read(&self.settings, found, &mut self.outbox);
+        self.act_on_findings();
     }
 }

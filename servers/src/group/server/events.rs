@@ -72,7 +72,10 @@ impl<M: StateMachine> Server<M> {
                     self.on_envelope(from, incarnation, envelope);
                 }
             }
-            Event::Written(id) => self.on_written(id),
+            Event::Written(id) => {
+                self.health.handshake.on_written();
+                self.step(Input::WriteDurable(id));
+            }
             Event::Outdated(from, incarnation) => self.on_outdated(from, incarnation),
             Event::Space(space) => self.step(Input::DiskSpaceChanged(space)),
             Event::Lost(peer) => self.step(Input::PeerDisconnected(peer)),
@@ -99,7 +102,7 @@ impl<M: StateMachine> Server<M> {
                     from,
                     incarnation,
                     &told,
-                    self.displacing_generation(from),
+                    view!(self).displacing_generation(from),
                 );
                 self.health.handshake.introduce(from, incarnation, self.now, &self.raft.replica);
             }
@@ -135,13 +138,20 @@ impl<M: StateMachine> Server<M> {
                 if let Some(held) =
                     durable_copies::durable_indexes(&self.raft, &self.peers, self.now)
                 {
-                    self.send(from, Content::DurableIndexesReply(held));
+                    self.outbox.send(from, Content::DurableIndexesReply(held));
                 }
             }
             Content::DurableIndexesReply(held) => {
                 self.requests.durable_copies.on_durable_indexes(held, self.now)
             }
-            Content::Outcomes(message) => self.on_outcome_message(from, message),
+            Content::Outcomes(_) if !self.accepts_messages_from(from) => {}
+            Content::Outcomes(message) => self.deploys.on_message(
+                view!(self),
+                &mut self.applier,
+                &mut self.outbox,
+                from,
+                message,
+            ),
             Content::LinkTrial(message) => {
                 self.leadership.trials.on_message(from, message, &self.raft, self.now);
             }
@@ -154,7 +164,7 @@ impl<M: StateMachine> Server<M> {
                     part,
                     self.now,
                 );
-                self.send(from, Content::ForwardReplyAck(ack));
+                self.outbox.send(from, Content::ForwardReplyAck(ack));
                 if let Some(reply) = complete {
                     self.on_forward_reply(from, incarnation, reply);
                 }
@@ -162,7 +172,7 @@ impl<M: StateMachine> Server<M> {
             Content::ForwardReplyAck(ack) => {
                 self.requests.long_replies.on_part_acknowledged(from, ack, self.now)
             }
-            Content::SnapshotPart(_) if self.refuses_snapshots() => {}
+            Content::SnapshotPart(_) if self.checks.refuses_snapshots(self.view()) => {}
             Content::SnapshotPart(part) => {
                 let input = self.snapshots.receiving.on_part(from, part);
                 self.step(input);
@@ -170,11 +180,16 @@ impl<M: StateMachine> Server<M> {
             Content::SnapshotPartReply(reply) => {
                 if self.snapshots.sending.is_thrown_away(from, reply) {
                     self.snapshots.local.request_scrub();
-                    self.discard_export(reply.position);
+                    self.snapshots.discard_export(
+                        view!(self),
+                        &self.applier,
+                        &mut self.outbox,
+                        reply.position,
+                    );
                 }
                 let accepted = self.snapshots.sending.on_reply(from, reply, self.now);
                 if self.snapshots.sending.progress(from).is_some_and(|it| it.used == it.limit) {
-                    self.outcomes.repairs.on_sent(from);
+                    self.deploys.on_snapshot_sent(from);
                 }
                 self.step(accepted);
             }

@@ -1,23 +1,15 @@
 //! Handles a node whose incarnation is lower than an earlier one of its own, because its directory
 //! was emptied or rolled back. Peers drop its frames, and the log ignores its writes, so it
-//! continues with a higher incarnation. Must never displace an incarnation that peers still hear,
-//! unless that one does not count towards quorums.
+//! continues with a higher incarnation.
 
 use messages::{Boot, Content, HandshakeReply, LogIndex, LogPosition, NodeId};
-use states::{Input, Micros, Role};
+use states::Input;
 
 use super::Server;
-use crate::group::peers::HeardPeer;
+
 use crate::machine::StateMachine;
 use crate::os::log::warn;
 use crate::storage::format::record::mix;
-
-/// Extra silence after which an incarnation counts as ended. Followers send each other only one
-/// report a second.
-pub(super) const REPORT_GAP: Micros = Micros(1_500_000);
-
-/// A generation that is higher than every real one.
-const NO_GENERATION: LogIndex = LogIndex(u64::MAX);
 
 impl<M: StateMachine> Server<M> {
     /// Returns this node's incarnation, for the headers of frames. It can rise in any turn.
@@ -25,84 +17,15 @@ impl<M: StateMachine> Server<M> {
         self.settings.incarnation
     }
 
-    /// Returns the nodes that this node currently hears, with the addresses that they have
-    /// announced.
-    pub(crate) fn heard_peers(&self) -> impl Iterator<Item = HeardPeer<'_>> {
-        let (replica, has_leader) = (self.replica(), self.leadership().leader.is_some());
-        let heard = self.peers.addresses().filter(|(node, ..)| self.hears(*node, REPORT_GAP));
-        heard.map(move |(node, addresses, version)| {
-            let awaits = |its| self.health.handshake.awaits(node, its, replica);
-            let is_needed = version > replica.membership().version || !has_leader;
-            let is_deaf = self.peers.incarnation(node).is_some_and(awaits);
-            HeardPeer { node, addresses, is_needed, is_deaf }
-        })
-    }
-
-    /// Repeats the handshakes that peers have not answered.
-    pub(super) fn advance_handshakes(&mut self) {
-        let handshake = &mut self.health.handshake;
-        handshake.note_level(self.applier.level());
-        handshake.repeat_introductions(self.now, &self.raft.replica, &self.peers);
-        handshake.introduce_to_silent_members(
-            self.now,
-            &self.raft.replica,
-            &self.peers,
-            &self.settings.first_members,
-        );
-        handshake.exchange_log_positions_if_due(self.now, &self.raft);
-    }
-
     /// Tells a peer whose frame was dropped that it is behind, so that an older copy stops counting
     /// at once.
-    pub(super) fn on_outdated(&mut self, from: NodeId, receiver_incarnation: Boot) {
-        let replica = &self.raft.replica;
-        if !replica.config.is_plain_protocol()
-            && let Some(incarnation_unknown_to_receiver) =
-                self.peers.incarnation_reminder(from, self.now, replica.config.heartbeat)
+    pub(super) fn on_outdated(&mut self, from: NodeId, its: Boot) {
+        let config = &self.raft.replica.config;
+        if !config.is_plain_protocol()
+            && let Some(newest) = self.peers.incarnation_reminder(from, self.now, config.heartbeat)
         {
-            let counted = self.health.handshake.last_counted(from);
-            let told = HandshakeReply {
-                receiver_incarnation,
-                incarnation_unknown_to_receiver,
-                receiver_durable_commit: LogPosition::ZERO,
-                receiver_last_counted_generation: counted
-                    .map_or(NO_GENERATION, |last| last.generation),
-                min_generation_to_supersede: self
-                    .displacing_generation(from)
-                    .max(self.outranking_generation(from, incarnation_unknown_to_receiver)),
-                no_later_incarnation_in_quorum: counted
-                    .is_some_and(|last| last.incarnation <= receiver_incarnation),
-            };
-            self.send(from, Content::HandshakeReply(told));
-        }
-    }
-
-    /// Returns the lowest generation that outranks a member's newest incarnation. The answer
-    /// reaches only the process at the member's address, so if the newest incarnation is another
-    /// process, it cannot be readmitted from here. While it is heard, it keeps its place only if it
-    /// counts.
-    fn outranking_generation(&self, node: NodeId, newest: Boot) -> LogIndex {
-        let handshake = &self.health.handshake;
-        match handshake.last_counted(node) {
-            _ if !self.hears(node, REPORT_GAP) => LogIndex(0),
-            None => NO_GENERATION,
-            Some(last) if last.generation < self.replica().log().latest_fence_index(node) => {
-                LogIndex(0)
-            }
-            Some(last) if last.incarnation == newest => last.generation.next(),
-            Some(_) if handshake.is_introduced(node, newest) => LogIndex(0),
-            Some(last) => last.generation, // that directory may just have restarted
-        }
-    }
-
-    /// Returns the lowest generation that may take the place of a member's newest incarnation. Only
-    /// a leader lets a replaced directory do so: it knows whether the replacement is gone, and can
-    /// readmit the node.
-    pub(super) fn displacing_generation(&self, node: NodeId) -> LogIndex {
-        if self.state().role() == Role::Leader {
-            LogIndex(0)
-        } else {
-            self.replica().log().latest_fence_index(node)
+            let told = self.health.handshake.reply_to_outdated(view!(self), from, its, newest);
+            self.outbox.send(from, Content::HandshakeReply(told));
         }
     }
 
@@ -116,7 +39,7 @@ impl<M: StateMachine> Server<M> {
         let input = self.health.handshake.on_handshake_reply(from, its, told, is_older);
         self.step(input);
         if told.receiver_incarnation == self.incarnation() {
-            self.health.digests.repeat_report();
+            self.checks.digests.repeat_report();
             self.advance_incarnation_past(
                 told.incarnation_unknown_to_receiver,
                 told.min_generation_to_supersede,

@@ -50,8 +50,9 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the index up to which entries may be applied now.
     pub(super) fn last_applicable_index(&self) -> LogIndex {
-        let waits =
-            self.snapshots.is_apply_paused_for_memory || self.is_unloaded() || self.is_saving();
+        let waits = self.snapshots.is_apply_paused_for_memory
+            || self.is_unloaded()
+            || self.deploys.is_saving();
         let commit =
             self.applier.last_available_index(self.replica().log(), self.replica().commit_index());
         // A database must not get ahead of the log, from which a start rebuilds the sessions.

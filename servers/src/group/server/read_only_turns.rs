@@ -50,7 +50,7 @@ impl<M: StateMachine> Server<M> {
         let state = Some((self.leadership(), indexes));
         let is_due = state != self.bookkeeping_schedule.state
             || self.now >= self.bookkeeping_schedule.done_at + BOOKKEEPING_INTERVAL
-            || self.health.digests.has_more();
+            || self.checks.digests.has_more();
         let done_at = if is_due { self.now } else { self.bookkeeping_schedule.done_at };
         self.bookkeeping_schedule = BookkeepingSchedule { done_at, state, is_skipped: !is_due };
         is_due

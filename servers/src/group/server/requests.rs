@@ -19,6 +19,7 @@ use super::Server;
 use crate::group::admission::costs::WriteCost;
 use crate::group::api::{ANY_STALENESS_WITH_LEADER, Batch, NodeRefusal, Outcome, Token};
 use crate::group::apply::applier::{FinishedRequest, ReadTime};
+use crate::group::deploys::{holds_commands, refuse_unreadable};
 use crate::group::requests::forward::ReplyEffect;
 use crate::group::requests::pending::{
     Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
@@ -45,9 +46,9 @@ impl<M: StateMachine> Server<M> {
         if self.replica().is_witness() && (placement != Placement::Leader || stale.is_some()) {
             return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::Witness)));
         }
-        if self.health.own.withholds_data()
-            || self.refusal().is_some()
-            || self.is_witness_of_dispute()
+        if self.checks.own().withholds_data()
+            || self.deploys.refusal(self.view(), &self.applier).is_some()
+            || self.view().is_witness_of_dispute()
         {
             return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::WrongData)));
         }
@@ -110,7 +111,7 @@ impl<M: StateMachine> Server<M> {
     /// follower also requests an update from the leader, so a later call may return a higher count.
     pub fn count_durable_replicas(&mut self, index: LogIndex) -> usize {
         if let Some(leader) = self.requests.durable_copies.leader_to_ask(&self.raft, self.now) {
-            self.send(leader, Content::DurableIndexesRequest);
+            self.outbox.send(leader, Content::DurableIndexesRequest);
         }
         self.requests.durable_copies.count(index, &self.raft, &self.peers, self.now)
     }
@@ -148,7 +149,7 @@ impl<M: StateMachine> Server<M> {
         {
             return;
         }
-        self.refuse_unreadable(&mut operations);
+        refuse_unreadable(&self.applier, &mut operations);
         let expires = self.now + self.settings.client_timeout;
         let requester = Requester::Peer { copy, leader_term, origin, generation };
         let request = Request::new(requester, operations, self.now, expires);
@@ -189,8 +190,8 @@ impl<M: StateMachine> Server<M> {
     fn dispatch_requests(&mut self) {
         self.requests.place_again = false;
         self.requests.read_index_requests.clear_deadline();
-        self.outcomes.holds_commands = self.holds_commands();
-        if self.outcomes.holds_commands {
+        self.deploys.has_held_commands = holds_commands(self.view(), &self.applier);
+        if self.deploys.has_held_commands {
             return;
         }
         if self.state().transfer_target().is_some() || self.admin.requests.retries_transfer() {
@@ -258,7 +259,7 @@ impl<M: StateMachine> Server<M> {
     /// this node's data is suspect, or if it is a write that was revoked or meets backpressure.
     /// `work` is given for a write at the leader.
     pub(super) fn submit_admitted(&mut self, id: RequestId, work: Option<WriteCost>) {
-        if self.health.own.withholds_data() || self.is_saving() {
+        if self.checks.own().withholds_data() || self.deploys.is_saving() {
             return match self.requests.pending[id].requester {
                 Requester::Peer { .. } => self.redispatch_or_reject_unappended(id),
                 _ => self.reply(
@@ -303,7 +304,7 @@ impl<M: StateMachine> Server<M> {
             generation,
             self.now,
         ) {
-            self.send(leader, Content::Forward(copy));
+            self.outbox.send(leader, Content::Forward(copy));
         }
     }
 

@@ -1,19 +1,18 @@
 //! Connects the snapshot tables with the Raft core and the outbox.
 
 use messages::{Content, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPartReply, Term};
-use states::{Input, Micros, Space};
+use states::{Input, Space};
 
 use super::Server;
-use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::background::BackgroundTask;
-use crate::group::snapshots::{ReplicatedState, meta_at_applied_index};
+use crate::group::deploys::repairs::needs_as_repair;
+use crate::group::snapshots::{
+    ReplicatedState, fitting_budget, meta_at_applied_index, witness_part,
+};
 use crate::machine::{Chunks, StateMachine};
 use crate::storage::format::snapshot;
 use crate::storage::snapshot_files::{InstalledSnapshot, Stored, Whole};
-
-/// Delay before a snapshot that ran out of disk space is retried, even if none is due.
-const RETRY_WITH_SPACE: Micros = Micros(5_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Returns an empty state machine and sessions, into which a snapshot can be restored.
@@ -34,50 +33,53 @@ impl<M: StateMachine> Server<M> {
     /// Requests a snapshot of what is applied now, unless there is one. Returns the index that it
     /// will cover at least, or `None` if nothing was applied yet, as at a witness.
     pub fn request_snapshot(&mut self) -> Option<LogIndex> {
-        if self.replica().is_witness() {
-            return None;
+        self.snapshots.request(view!(self), self.applier.applied())
+    }
+
+    /// Takes the snapshot that is due, if there is one, and updates a witness's budget.
+    pub(super) fn take_snapshot_if_due(&mut self) {
+        let has_leader = self.state().leader(self.replica()).is_some();
+        let (own, replica) = (&mut self.snapshots.local, &mut self.raft.replica);
+        self.outbox.tasks.extend(match &mut self.snapshots.witness_compaction_candidates {
+            None => {
+                own.take_if_due((self.now, self.wall_time), replica, has_leader, &mut self.applier)
+            }
+            Some(points) => {
+                points.advance(replica, &mut self.applier);
+                replica.set_witness_bytes_used(points.unreleased(replica, &self.applier));
+                own.take_witness_snapshot(self.now, points.next(replica))
+            }
+        });
+    }
+
+    /// Advances the exports and snapshot transfers that followers and backups need.
+    pub(super) fn advance_snapshots(&mut self) {
+        if self.settings.is_application() {
+            self.snapshots.advance_empty_followers(&mut self.raft, &self.applier);
         }
-        self.snapshots.local.request_snapshot(self.applier.applied())
-    }
-
-    /// Drops the outcome records of compacted entries. The others stay, since a follower may still
-    /// get their entries.
-    fn compact_outcomes(&mut self) {
-        let base = self.replica().log().base().index;
-        self.applier.verifier_mut().into_iter().for_each(|it| it.records.compact(base));
-    }
-
-    /// Retries a snapshot that ran out of disk space, which clears the warning about it.
-    pub(crate) fn on_enough_space(&mut self) {
-        if self.snapshots.local.disk_full_at().is_some_and(|at| self.now >= at + RETRY_WITH_SPACE) {
-            self.request_snapshot();
+        if self.snapshots.on_disk_machine_exports.is_some() {
+            let silent =
+                self.snapshots.advance_exports(view!(self), &mut self.applier, &mut self.outbox);
+            silent.into_iter().for_each(|node| self.step(Input::SnapshotFailed(node)));
+            self.snapshots.update_log_retention(&mut self.raft.replica);
         }
-    }
-
-    pub(crate) fn next_snapshot_size(&self) -> u64 {
-        self.snapshots.local.estimate_next_size(self.applier.bytes_since_snapshot())
-    }
-
-    /// Returns whether the state machine holds exactly the entries that count as applied.
-    pub(crate) fn is_between_entries(&self) -> bool {
-        self.applier.is_between_entries()
+        let failed = self.snapshots.sending.drop_stale_transfers(self.now, self.raft.state());
+        failed.into_iter().for_each(|failed| self.step(failed));
+        if self.checks.withholds_snapshots(self.view()) {
+            self.snapshots.sending.abort().into_iter().for_each(|failed| self.step(failed));
+        }
+        self.snapshots.advance_sending(view!(self), &mut self.outbox);
+        for witness in self.snapshots.take_late_witnesses(self.now) {
+            self.step(Input::SnapshotFailed(witness)); // the Raft core tries again
+        }
     }
 
     /// Returns two equal copies of the state, which must be between entries.
     pub(crate) fn state_copies(&mut self) -> Option<(SnapshotMeta, [Box<dyn Chunks>; 2])> {
         let meta = meta_at_applied_index(self.raft.replica.log(), &self.applier);
-        let meta = meta.filter(|_| !self.replica().is_witness() && self.applier.is_trusted())?;
+        let meta =
+            meta.filter(|_| !self.replica().is_witness() && self.applier.deployment.is_trusted())?;
         Some((meta, [self.applier.export(), self.applier.export()]))
-    }
-
-    /// Returns the newest installed snapshot, unless its file is damaged or awaits verification.
-    pub fn intact_snapshot(&self) -> Option<Snapshot> {
-        self.snapshot().filter(|_| self.snapshots.local.is_file_intact())
-    }
-
-    /// Returns why a snapshot has failed since the last call, if one has.
-    pub fn take_snapshot_error(&mut self) -> Option<SnapshotError> {
-        self.snapshots.local.take_error()
     }
 
     /// Handles a snapshot that the writer has installed: the log may now be compacted.
@@ -86,16 +88,25 @@ impl<M: StateMachine> Server<M> {
         InstalledSnapshot { whole, obsolete }: InstalledSnapshot,
     ) {
         self.snapshots.obsolete_files.add(obsolete);
-        self.release_notes(whole.meta.position.index);
+        // The database may delete the notes that the older of the two kept checkpoints covers.
+        if let Some(disk) = OnDisk::of(&mut self.applier.machine)
+            && let Some(older) = self.snapshots.newest().map(|it| it.position.index)
+            && older < whole.meta.position.index
+        {
+            disk.keep_notes_from(older);
+        }
         if let Some(damaged) = self.snapshots.local.on_installed(&whole) {
             self.snapshots.sending.abort().into_iter().for_each(|failed| self.step(failed));
             if damaged != whole.meta.position {
                 self.outbox.tasks.push(BackgroundTask::Remove(vec![snapshot::name(damaged)]));
             }
         }
-        self.update_log_retention();
+        self.snapshots.update_log_retention(&mut self.raft.replica);
         self.step(Input::SnapshotTaken(whole.meta));
-        self.compact_outcomes();
+        // The records of later entries stay, since a follower may still get those entries.
+        if let Some(verifier) = self.applier.deployment.verifier_mut() {
+            verifier.records.compact(self.raft.replica.log().base().index);
+        }
     }
 
     pub(super) fn remove_obsolete(&mut self) {
@@ -103,86 +114,12 @@ impl<M: StateMachine> Server<M> {
             && self.replica().disk_space() == Space::Enough;
         let is_sent = |position| self.snapshots.sending.is_sending(position);
         self.outbox.tasks.extend(self.snapshots.obsolete_files.release(is_pinned, is_sent));
-        let reached =
-            if self.applier.is_halted() { self.applied() } else { self.replica().commit_index() };
-        self.outbox.tasks.extend(self.snapshots.receiving.abandon(reached));
-    }
-
-    /// Returns whether the log has grown so much that a follower must get its snapshot soon.
-    fn is_snapshot_urgent(&self) -> bool {
-        self.replica().log().total_bytes() as u64 / 2 >= self.snapshots.local.threshold_bytes()
-    }
-
-    /// Returns whether this node has no data, or no majority can append entries, until a transfer
-    /// ends. Throttling the transfer for the sake of waiting requests would then only make them
-    /// wait longer.
-    fn is_transfer_awaited(&self) -> bool {
-        if self.snapshots.receiving.has_begun() {
-            return self.applied() == LogIndex(0);
-        }
-        let takes_entries = |node| {
-            node == self.replica().id
-                || (self.hears(node, Micros(0)) && !self.state().needs_snapshot(node))
-        };
-        self.snapshots.sending.is_active()
-            && states::quorum::remaining_fault_tolerance(self.replica().membership(), takes_entries)
-                < 0
-    }
-
-    /// Returns how many bytes of the snapshot in progress should have been written by now, or
-    /// `u64::MAX` if work on snapshots must not be throttled.
-    pub(crate) fn snapshot_pacing_target(&self) -> u64 {
-        let is_exporting = self
-            .snapshots
-            .on_disk_machine_exports
-            .as_ref()
-            .is_some_and(|exports| exports.is_taking());
-        let is_late =
-            (is_exporting || self.snapshots.sending.is_active()) && self.is_snapshot_urgent();
-        // A database can be so large that throttling would leave a replica missing for hours.
-        let is_refilling = self.snapshots.on_disk_machine_exports.as_ref().is_some_and(|exports| {
-            exports.has_followers()
-                || self.snapshots.sending.is_active()
-                || self.snapshots.receiving.has_begun()
-        });
-        if is_late
-            || is_refilling
-            || self.is_transfer_awaited()
-            || self.snapshots.is_apply_paused_for_memory
-        {
-            u64::MAX
+        let reached = if self.applier.deployment.is_halted() {
+            self.applied()
         } else {
-            self.snapshots.local.write_pacing_target_bytes(self.applier.bytes_since_snapshot())
-        }
-    }
-
-    /// Advances the exports and snapshot transfers that followers and backups need.
-    pub(super) fn advance_snapshots(&mut self) {
-        self.advance_empty_followers();
-        self.advance_exports();
-        self.advance_sending();
-        self.expire_witness_snapshots();
-    }
-
-    /// Begins and continues the transfers to followers.
-    fn advance_sending(&mut self) {
-        let failed = self.snapshots.sending.drop_stale_transfers(self.now, self.raft.state());
-        failed.into_iter().for_each(|failed| self.step(failed));
-        if self.withholds_snapshots() {
-            self.snapshots.sending.abort().into_iter().for_each(|failed| self.step(failed));
-        }
-        let (term, is_urgent) = (self.replica().term(), self.is_snapshot_urgent());
-        let newest = match &self.snapshots.on_disk_machine_exports {
-            Some(exports) => exports.newest().map(|whole| (&whole.meta, whole.size)),
-            None => self.snapshots.local.newest().map(|(meta, size)| (meta, *size)),
+            self.replica().commit_index()
         };
-        for (to, part) in self.snapshots.sending.probe_offsets(self.now, term, newest) {
-            self.send(to, Content::SnapshotPart(part));
-        }
-        let members = self.raft.replica.membership();
-        while let Some(read) = self.snapshots.sending.next_read(self.now, is_urgent, members) {
-            self.outbox.tasks.push(read);
-        }
+        self.outbox.tasks.extend(self.snapshots.receiving.abandon(reached));
     }
 
     /// Queues this turn's snapshot parts for writing, if the Raft core wants them. If the snapshot
@@ -190,16 +127,20 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn receive_parts(&mut self, wanted: &[(NodeId, LogPosition)]) {
         let parts = self.snapshots.receiving.take_parts().into_iter();
         for (from, part) in parts {
-            let is_repair = self.other_leader() == Some(from) && self.needs_as_repair(&part.meta);
+            let is_repair = self.view().other_leader() == Some(from)
+                && needs_as_repair(self.view(), &self.applier, &part.meta);
             if !is_repair && !wanted.contains(&(from, part.meta.position)) {
                 continue;
             }
             if self.snapshots.receiving.file(&part.meta).is_some() {
                 let reply =
                     SnapshotPartReply { position: part.meta.position, next_offset: part.file_size };
-                self.send(from, Content::SnapshotPartReply(reply));
+                self.outbox.send(from, Content::SnapshotPartReply(reply));
             } else if !self.is_unloaded() {
-                let part = self.part_to_store(part);
+                let part = match self.replica().is_witness() {
+                    true => witness_part(self.settings.cluster, part),
+                    false => part,
+                };
                 self.outbox.tasks.push(BackgroundTask::Store { from, part });
             }
         }
@@ -218,7 +159,7 @@ impl<M: StateMachine> Server<M> {
         let next_offset =
             self.snapshots.receiving.file(meta).map_or(stored.wanted, |whole| whole.size);
         let reply = SnapshotPartReply { position: meta.position, next_offset };
-        self.send(from, Content::SnapshotPartReply(reply));
+        self.outbox.send(from, Content::SnapshotPartReply(reply));
         if let Some(whole) = stored.whole {
             self.on_received(from, term, whole);
         }
@@ -241,7 +182,7 @@ impl<M: StateMachine> Server<M> {
         if self.raft.effects().snapshot_to_load_into_new_machine.is_some() {
             return;
         }
-        if self.needs_as_repair(&meta) {
+        if needs_as_repair(self.view(), &self.applier, &meta) {
             self.begin_restore(&meta);
         } else {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None)); // it came too late
@@ -272,11 +213,13 @@ impl<M: StateMachine> Server<M> {
         self.snapshots.commit_at_restore_failure =
             restored.is_none().then(|| self.raft.replica.commit_index());
         let restored = restored.cloned();
-        if restored.is_none() && self.applier.is_halted() {
-            self.outcomes.repair_requests.on_ended(true, self.now);
+        if restored.is_none() && self.applier.deployment.is_halted() {
+            self.deploys.on_repair_failed(self.now);
         }
         self.step(restored.clone().map(Input::SnapshotRestored));
-        let is_needed = restored.is_some_and(|it| self.is_unloaded() || self.needs_as_repair(&it));
+        let is_needed = restored.is_some_and(|it| {
+            self.is_unloaded() || needs_as_repair(self.view(), &self.applier, &it)
+        });
         if self.raft.effects().restored_snapshot_to_activate.is_none() && !is_needed {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));
             self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None));
@@ -287,8 +230,9 @@ impl<M: StateMachine> Server<M> {
     /// checkpoint, which must be installed before the log refers to it.
     pub(super) fn install(&mut self, meta: &SnapshotMeta) -> Whole {
         let (restored, whole) = self.snapshots.receiving.install(meta);
-        self.health.digests.on_installed();
-        self.note_repair();
+        self.checks.digests.on_installed();
+        let is_first_state = self.snapshot().is_none() && !self.checks.own().has_caught_up();
+        self.deploys.note_repair(&self.applier, is_first_state, self.now);
         for id in self.applier.install(restored, meta) {
             self.time_out(id);
         }
@@ -296,5 +240,14 @@ impl<M: StateMachine> Server<M> {
         let Some(disk) = OnDisk::of(&mut self.applier.machine) else { return whole };
         self.outbox.tasks.push(BackgroundTask::Discard(whole));
         disk.checkpoint.take().expect("the import has written one")
+    }
+
+    /// Lowers a witness's budget to what its disk can hold, or raises it again, given the free
+    /// space in bytes. A full disk would stop writes without the leader ever applying
+    /// `witness.abandon_after`.
+    pub fn fit_budget_to_disk(&mut self, available: u64) {
+        let Some(budget) = self.replica().witness_budget() else { return };
+        let fitting = fitting_budget(available, budget.used);
+        self.raft.replica.set_witness_byte_limit(self.settings.witness_log.min(fitting));
     }
 }

@@ -125,7 +125,7 @@ impl<M: StateMachine> Server<M> {
             level: state.max_supported_level(id),
             boot: self.peers.incarnation(id).max(self.health.handshake.known_incarnation(id)),
             frames: self.peers.frame_count(id),
-            replicates: self.is_healthy(id),
+            replicates: self.members().is_healthy(id),
             clock_ahead: state.wall_clock_offset_micros(id),
             snapshot: self.snapshots.sending.progress(id),
         };
@@ -144,7 +144,7 @@ impl<M: StateMachine> Server<M> {
             log_bytes: log.in_memory_bytes(),
             space: replica.disk_space(),
             snapshot: self.snapshot(),
-            replicates: self.is_healthy(replica.id),
+            replicates: self.members().is_healthy(replica.id),
             survives: None,
             peers: members.followers(replica.id).map(peer_status).collect(),
             membership: Arc::clone(members),
@@ -152,7 +152,7 @@ impl<M: StateMachine> Server<M> {
             usage: self.usage(),
             wrong_clocks: replica.wrong_clocks().to_vec(),
             level: self.applier.level(),
-            upgrade: self.pending_upgrade(),
+            upgrade: self.admin.upgrade.pending(self.view()),
             troubles: Arc::default(),
         }
     }
@@ -186,8 +186,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the latest complete snapshot on this node's disk.
     pub fn snapshot(&self) -> Option<Snapshot> {
-        let (meta, bytes) = self.snapshots.local.newest()?;
-        Some(Snapshot { position: meta.position, bytes: *bytes })
+        self.snapshots.newest()
     }
 
     /// Counts the requests, forwarded batches and replies that are queued in the server.

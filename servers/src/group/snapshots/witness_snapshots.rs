@@ -7,9 +7,18 @@ use messages::{LogIndex, SnapshotMeta};
 use states::Replica;
 
 use super::meta_at_applied_index;
+use super::witness_file;
 use crate::group::apply::applier::Applier;
 use crate::group::settings::ServerSettings;
 use crate::machine::StateMachine;
+use bytes::Bytes;
+use messages::{ClusterId, SnapshotPart};
+
+/// Disk space that a witness needs besides its budget: for uncommitted entries, for the next
+/// segment, and for released entries that it has not deleted yet.
+const DISK_HEADROOM: u64 = 256 << 20;
+/// The smallest budget, as in the configuration.
+const SMALLEST_BUDGET: u64 = 1 << 20;
 
 /// Minimum number of compaction points in a log that fills the budget.
 const MIN_POINTS_PER_BUDGET: u64 = 16;
@@ -64,4 +73,17 @@ impl CompactionPoints {
             .iter()
             .take_while(|(meta, _)| meta.position.index <= replica.witness_discard_index())
     }
+}
+
+/// Returns the largest budget that a witness's disk can hold, given its free and used bytes.
+pub(crate) fn fitting_budget(available: u64, used: u64) -> u64 {
+    let room = available.saturating_add(used);
+    (room - DISK_HEADROOM.min(room / 2)).max(SMALLEST_BUDGET)
+}
+
+/// Returns what a witness stores for a part of its leader's snapshot: a complete snapshot without
+/// state. It lacks the snapshot's last entry, so that entry was committed without it.
+pub(crate) fn witness_part(cluster: ClusterId, part: SnapshotPart) -> SnapshotPart {
+    let bytes = Bytes::from(witness_file(cluster, &part.meta));
+    SnapshotPart { file_size: bytes.len() as u64, offset: 0, bytes, ..part }
 }

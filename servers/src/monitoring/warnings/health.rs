@@ -6,8 +6,8 @@ use states::Micros;
 
 use super::checks::View;
 use super::log_suppression::Finding;
-use crate::group::health::local_state::Dispute;
-use crate::group::health::member_health::Integrity;
+use crate::group::integrity::local_state::Dispute;
+use crate::group::integrity::local_state::Integrity;
 
 /// Kind of the problem of a node that a majority has shown to be wrong.
 pub const WRONG_DATA: &str = "wrong-data";

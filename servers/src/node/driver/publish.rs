@@ -39,7 +39,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             self.last_reported_leadership = leadership;
         }
         // A sole voter that has stopped remains the leader, but no other cluster must yield to it.
-        let is_led = leadership.leader.is_some() && !self.parts.server.is_detached();
+        let is_led = leadership.leader.is_some() && !self.parts.server.view().settings.is_detached;
         if is_led != self.announces_leader {
             self.parts.transport.lock().learn_leader(is_led);
             self.announces_leader = is_led;
@@ -88,7 +88,11 @@ impl<M: StateMachine + 'static> Driver<M> {
             return self.lasting_problem_warnings.complete_status(status, server.evidence());
         }
         let mut facts = PollInputs::gather(server, transport.lock().as_ref(), frame_codec, writer);
-        let snapshot = server.next_snapshot_size().max(mailbox.data_size());
+        let snapshot = server
+            .snapshots()
+            .local
+            .estimate_next_size(server.applier().bytes_since_snapshot())
+            .max(mailbox.data_size());
         facts.disk_usage =
             background_worker.check_disk_usage(RetentionInputs { now: server.now(), snapshot });
         mailbox.published().set_disk_usage(facts.disk_usage);
@@ -96,7 +100,9 @@ impl<M: StateMachine + 'static> Driver<M> {
             server.fit_budget_to_disk(volume.available);
         }
         if !facts.disk_usage.is_low() {
-            server.on_enough_space();
+            if server.snapshots().is_retry_due(server.view()) {
+                server.request_snapshot();
+            }
         }
         mailbox.published().observer().exchange_facts(&mut facts);
         let link = |peer| {

@@ -2,7 +2,7 @@
 //! compare a backup or a replayed log with it.
 
 use messages::LogIndex;
-use servers::group::health::digests::VerifyError;
+use servers::group::integrity::digests::VerifyError;
 
 use crate::protocol::backup::{CheckReport, MemberDigest};
 use crate::protocol::resp::Reply;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use messages::NodeId;
 use messages::health::DataCondition;
-use servers::group::health::digests::{VerifyError, VerifyOutcome};
+use servers::group::integrity::digests::{VerifyError, VerifyOutcome};
 
 use super::{View, not_caught_up};
 use crate::protocol::resp::Reply;

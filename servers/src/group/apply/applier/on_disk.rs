@@ -36,7 +36,7 @@ impl<M: StateMachine> Applier<M> {
     /// Commits the applied entries to the database. The notes count towards the log's size, since
     /// only a checkpoint frees them.
     pub(super) fn commit(&mut self, log: &Log) {
-        let is_wrong = self.is_halted() || self.deployment.failure.is_some();
+        let is_wrong = self.deployment.is_wrong();
         if let Some(disk) = OnDisk::of(&mut self.machine)
             && !is_wrong
             && disk.position().index < self.applied
@@ -48,7 +48,7 @@ impl<M: StateMachine> Applier<M> {
 
     /// Returns a checkpoint at `applied`, unless the machine has failed or its state is in doubt.
     pub(crate) fn checkpoint(&mut self, meta: SnapshotMeta) -> Option<Checkpoint> {
-        let is_trusted = self.is_trusted();
+        let is_trusted = self.deployment.is_trusted();
         let disk = OnDisk::of(&mut self.machine).filter(|_| is_trusted)?;
         let (directory, sync) = (disk.name(), disk.sync()?);
         (self.logged, self.worked) = (0, Micros(0));

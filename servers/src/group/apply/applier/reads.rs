@@ -64,7 +64,7 @@ impl<M: StateMachine> Applier<M> {
     pub fn is_only_queued(&self, index: LogIndex, commit: LogIndex) -> bool {
         let is_busy_reading = self.entries_go_first || self.interrupted_read.is_some();
         !self.is_unloaded
-            && self.is_trusted()
+            && self.deployment.is_trusted()
             && index <= if is_busy_reading { commit } else { self.applied }
     }
 
@@ -93,7 +93,7 @@ impl<M: StateMachine> Applier<M> {
             && self.interrupted_read.is_none()
             && !self.is_unloaded
             && index <= self.applied
-            && !self.must_reads_wait()
+            && !self.deployment.must_reads_wait(self.applied)
     }
 
     /// Runs a read, and subtracts its queries from the budget `left`. Returns `None` if the read

@@ -1,10 +1,13 @@
 //! Supplies the applier with entries that were left on disk at startup instead of being loaded.
 //! Must never load an uncommitted entry: a leader may still replace it.
 
+use messages::outcomes::DigestKind;
 use messages::{Entry, LogIndex};
 use states::{DiskReadRange, Log};
 
 use super::Applier;
+use crate::group::outcomes::hash_state;
+use crate::group::outcomes::verifier::VerifierRole;
 use crate::group::requests::pending::Requests;
 use crate::machine::StateMachine;
 use crate::storage::WalError;
@@ -56,5 +59,37 @@ impl<M: StateMachine> Applier<M> {
             );
         }
         Ok(())
+    }
+
+    /// Applies and verifies the whole log as a standalone node would. Blocks on the disk.
+    ///
+    /// # Errors
+    /// If an entry cannot be read, or its result differs from the recorded one.
+    pub(crate) fn apply_and_verify(
+        &mut self,
+        log: &Log,
+        budget: usize,
+        mut read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
+    ) -> Result<(), WalError> {
+        self.deployment
+            .verifier_mut()
+            .into_iter()
+            .for_each(|verifier| verifier.set_role(VerifierRole::Leads));
+        loop {
+            self.apply_all(log, log.last().index, budget, &mut read)?;
+            let applied = self.applied;
+            self.check_state();
+            let has_more = self.has_more(log.last().index);
+            match (self.deployment.take_costly_digest(), self.deployment.verifier_mut()) {
+                (Some((index, steps)), Some(verifier)) => {
+                    verifier.on_digest(index, DigestKind::Costly, hash_state(steps));
+                    verifier.begin_deciding(applied);
+                }
+                _ if has_more => {}
+                _ => break,
+            }
+        }
+        self.check()?;
+        self.deployment.check_reproduced(&self.machine)
     }
 }

@@ -27,13 +27,13 @@ impl<M: StateMachine> Server<M> {
     /// Removes an expired request, and fails it if it came from a local client. A peer that
     /// forwarded the request gets no reply, because it has its own timeout.
     pub(in crate::group::server) fn time_out(&mut self, id: RequestId) {
-        if let Some((_, outcome)) = self.outcomes.held_replies.remove(&id) {
+        if let Some(outcome) = self.deploys.take_held_reply(id) {
             return self.reply(id, outcome);
         }
         let request = self.remove_request(id).expect("it waits");
         if let Some((leader, _)) = self.requests.led_by {
             self.leadership.trials.on_timeout(&request, leader, &self.raft, self.now);
-            self.send_trial_messages();
+            self.leadership.send_trial_messages(view!(self), &mut self.outbox);
         }
         if let Requester::Client(token) = request.requester {
             let outcome = match request.stage {
@@ -97,13 +97,13 @@ impl<M: StateMachine> Server<M> {
     /// Sends the next parts of replies to forwarded requests that are too large for one message.
     pub(in crate::group::server) fn send_long_reply_parts(&mut self) {
         for (to, part) in self.requests.long_replies.next_parts(self.now) {
-            self.send(to, Content::ForwardReplyPart(part));
+            self.outbox.send(to, Content::ForwardReplyPart(part));
         }
     }
 
     /// Sends the outcome of a forwarded request back to the node that forwarded it.
     pub(super) fn reply_to_peer(&mut self, copy: PeerCopy, outcome: ForwardOutcome) {
-        self.send(
+        self.outbox.send(
             copy.node,
             Content::ForwardReply(ForwardReply { request_id: copy.number, outcome }),
         );

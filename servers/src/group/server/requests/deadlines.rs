@@ -51,7 +51,7 @@ impl<M: StateMachine> Server<M> {
                 self.now,
             )
         {
-            return self.send(leader, Content::Forward(poll));
+            return self.outbox.send(leader, Content::Forward(poll));
         }
         self.requeue(id);
     }

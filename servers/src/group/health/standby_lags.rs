@@ -1,32 +1,24 @@
-//! What a server does for a second site: a leader measures the lag of its standbys, and any node
-//! can be *detached*, so that its log stays as it is during and after a forced takeover.
+//! A leader measures how far the standbys at a second site are behind.
 
 use std::collections::BTreeMap;
 
 use messages::{LogTime, NodeId};
 use states::Micros;
 
-use super::Server;
-use crate::machine::StateMachine;
+use crate::group::view::ClusterView;
 
-impl<M: StateMachine> Server<M> {
-    /// Sets whether this node ignores its peers, and sends them no Raft messages.
-    pub fn detach(&mut self, is_detached: bool) {
-        self.settings.is_detached = is_detached;
-    }
+/// At a leader, the time of the oldest entry that each standby lacks.
+#[derive(Debug, Default)]
+pub(crate) struct StandbyLags(BTreeMap<NodeId, LogTime>);
 
-    /// Returns whether this node ignores the other members.
-    pub(crate) fn is_detached(&self) -> bool {
-        self.settings.is_detached
-    }
-
+impl StandbyLags {
     /// On a leader, records the time of the oldest entry that each standby lacks. If that entry was
     /// evicted from memory or precedes this term, the last recorded time is kept. A new leader
     /// starts with the time at which it last heard from the standby.
-    pub(super) fn update_standby_lags(&mut self) {
-        let (replica, state) = (&self.raft.replica, self.raft.state());
-        let lacks_since = &mut self.health.lacks_since;
-        let Some(now) = self.leader_log_time else { return lacks_since.clear() };
+    pub fn update(&mut self, view: ClusterView, leader_log_time: Option<LogTime>) {
+        let (replica, state) = (view.replica(), view.state());
+        let lacks_since = &mut self.0;
+        let Some(now) = leader_log_time else { return lacks_since.clear() };
         lacks_since.retain(|node, _| replica.is_standby(*node));
         for node in replica.log().roles().standbys.iter().filter(|it| replica.is_standby(**it)) {
             let lacked = state.match_index(*node).unwrap_or_default().next();
@@ -34,7 +26,7 @@ impl<M: StateMachine> Server<M> {
             let time = if is_complete { Some(now) } else { replica.log().time_at(lacked) };
             let since = lacks_since.entry(*node).or_insert_with(|| {
                 let silence =
-                    self.peers.last_heard_at(*node).map_or(0, |heard| (self.now - heard).0);
+                    view.peers.last_heard_at(*node).map_or(0, |heard| (view.now - heard).0);
                 LogTime(now.0.saturating_sub(silence))
             });
             *since = time.unwrap_or_default().max(*since);
@@ -42,9 +34,9 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns how far each standby is behind, if this node leads.
-    pub(super) fn standby_lags(&self) -> BTreeMap<NodeId, Micros> {
-        let now = self.leader_log_time.unwrap_or_default();
-        let all = self.health.lacks_since.iter();
+    pub fn at(&self, leader_log_time: Option<LogTime>) -> BTreeMap<NodeId, Micros> {
+        let now = leader_log_time.unwrap_or_default();
+        let all = self.0.iter();
         all.map(|(node, since)| (*node, Micros(now.0.saturating_sub(since.0)))).collect()
     }
 }

@@ -16,7 +16,7 @@ use messages::{LogIndex, Membership, NodeId, Term};
 use states::{Micros, Time, quorum};
 
 pub use self::ties::WithoutMajority;
-use crate::group::health::local_state::HealthEvent;
+use crate::group::integrity::local_state::HealthEvent;
 
 /// Interval of quick checks, and at which reports are repeated.
 pub const QUICK_CHECK_INTERVAL: Micros = Micros(1_000_000);

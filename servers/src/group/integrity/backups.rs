@@ -8,7 +8,12 @@ use messages::health::HealthReport;
 use messages::{LogIndex, NodeId};
 use states::{Micros, Time};
 
+use super::DataChecks;
 use super::digests::REPORT_TIMEOUT;
+use crate::group::apply::applier::Applier;
+use crate::group::snapshots::SnapshotState;
+use crate::group::view::ClusterView;
+use crate::machine::StateMachine;
 
 /// Number of deep checks whose digests are kept. Others may follow while a backup is read.
 const MAX_REMEMBERED_CHECKS: usize = 16;
@@ -105,5 +110,65 @@ impl CheckedSnapshot {
             *delayed = now;
         }
         now >= *delayed + START_TIMEOUT || now >= *since + MAX_SNAPSHOT_WAIT
+    }
+}
+
+impl DataChecks {
+    /// Requests a snapshot at the next deep check. If no check happens in time, the snapshot is
+    /// taken unchecked.
+    pub(crate) fn request_checked_snapshot(&mut self, now: Time) {
+        if !matches!(self.checked_snapshot, CheckedSnapshot::Waiting { .. }) {
+            self.checked_snapshot = CheckedSnapshot::Waiting { since: now, delayed: now };
+        }
+    }
+
+    /// Returns the index that the checked snapshot will cover, once that snapshot has been requested.
+    /// There is no index if nothing was applied.
+    pub(crate) fn take_checked_snapshot(&mut self) -> Option<Option<LogIndex>> {
+        let CheckedSnapshot::Requested(index) = self.checked_snapshot else { return None };
+        self.checked_snapshot = CheckedSnapshot::Unwanted;
+        Some(index)
+    }
+
+    /// Returns the digests of the deep check at an index, by default of the newest.
+    pub(crate) fn check_result(
+        &self,
+        view: ClusterView,
+        index: Option<LogIndex>,
+    ) -> Option<CheckResult> {
+        let witnesses = &view.replica().log().roles().witnesses;
+        let data_nodes = view.replica().membership().all().filter(|it| !witnesses.contains(it));
+        self.results.get(index, data_nodes, view.now)
+    }
+
+    /// Must be called after checks are taken, and before the snapshot that is due in the same turn.
+    pub(super) fn advance_checked_snapshot<M: StateMachine>(
+        &mut self,
+        view: ClusterView,
+        has_taken_deep_check: bool,
+        applier: &Applier<M>,
+        snapshots: &mut SnapshotState<M>,
+    ) {
+        if !matches!(self.checked_snapshot, CheckedSnapshot::Waiting { .. }) {
+            return;
+        }
+        // An idle cluster may already have compared this state.
+        let is_complete = |it: CheckResult| it.digests.values().all(Option::is_some);
+        let is_checked = has_taken_deep_check
+            || (applier.is_between_entries()
+                && self.check_result(view, Some(applier.applied())).is_some_and(is_complete));
+        // The next snapshot would begin after the one that is being taken, and so at a later entry.
+        let is_taking = snapshots.local.is_in_progress();
+        let is_leader_busy = (view.state().leader(view.replica()))
+            .is_some_and(|leader| self.results.is_checking(leader, view.now));
+        if (is_checked && !is_taking)
+            || self.comparison.is_none()
+            || self.checked_snapshot.has_timed_out(is_taking || is_leader_busy, view.now)
+        {
+            self.checked_snapshot =
+                CheckedSnapshot::Requested(snapshots.request_export(view, applier.applied()));
+        } else if !is_taking {
+            self.digests.request_check();
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The health states of a running node: corruption, divergence and readiness. The server advances
 //! them itself, since wrong data must stop being served in the turn that finds it wrong. The node's
-//! [`Report`](super::report::Report) carries the state to the lifecycle, which decides on
+//! [`Report`](crate::group::health::report::Report) carries the state to the lifecycle, which decides on
 //! quarantine.
 //!
 //! ```text
@@ -20,8 +20,37 @@
 use messages::LogIndex;
 use messages::health::DataCondition;
 
-use super::member_health::{Integrity, UnhealthyReason, Vitals};
 use crate::storage::Damage;
+
+/// What a node has found out about its data and files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Integrity {
+    /// The node's data and files have failed no check.
+    #[default]
+    Intact,
+    /// A majority holds other data, but may have copied it from one wrong node.
+    Suspect,
+    /// Another data voter holds other data, and no majority decides between the two.
+    Disputed,
+    /// The data is disputed, and the node is ready to rebuild its state from its files.
+    RebuildDue,
+    /// The log on disk is damaged, so the node could not start again.
+    DamagedLog,
+    /// Compaction has removed the damaged segments. To the other nodes the log is still damaged,
+    /// until the lifecycle has confirmed that it will not quarantine the files for that.
+    RemovedDamage,
+    /// A confirmed majority holds other data.
+    WrongData,
+    /// The node holds committed entries that its leader lacks, and may have the only true copy.
+    Diverged,
+}
+
+impl Integrity {
+    /// Returns whether the node should replace its files by those of the others.
+    pub fn needs_quarantine(self) -> bool {
+        matches!(self, Integrity::DamagedLog | Integrity::WrongData)
+    }
+}
 
 /// An observation that changes the health state of a running node.
 #[derive(Debug, PartialEq)]
@@ -213,6 +242,11 @@ impl OwnHealth {
             .map(|it| if it.awaits_rebuild() && !can_rebuild { Dispute::Lasting } else { it })
     }
 
+    /// Returns whether this node's data is [disputed](crate::storage::DISPUTED_DATA).
+    pub fn is_disputed(&self) -> bool {
+        self.dispute.is_some()
+    }
+
     /// See [`Dispute::awaits_rebuild`].
     pub fn awaits_rebuild(&self) -> bool {
         self.dispute().is_some_and(Dispute::awaits_rebuild)
@@ -239,19 +273,13 @@ impl OwnHealth {
         self.has_caught_up
     }
 
+    /// Returns whether frames have gone both ways with each voter that the leader hears.
+    pub fn is_connected(&self) -> bool {
+        self.is_connected
+    }
+
     /// Returns whether [`HealthEvent::CaughtUp`] or [`HealthEvent::Connected`] is still missing.
     pub fn is_warming_up(&self) -> bool {
         !(self.has_caught_up && self.is_connected)
-    }
-
-    /// Returns the node's own view of its vitals. `counts` and `is_led` come from the Raft core.
-    pub(crate) fn vitals(&self, counts: bool, is_led: bool) -> Vitals {
-        let is_intact = self.integrity() == Integrity::Intact;
-        Vitals { is_intact, counts, is_led, is_current: self.has_caught_up }
-    }
-
-    /// Returns whether the cluster can rely on the node while another one restarts.
-    pub(crate) fn readiness(&self, vitals: Vitals) -> Result<(), UnhealthyReason> {
-        vitals.health().and(self.is_connected.then_some(()).ok_or(UnhealthyReason::Unconnected))
     }
 }

@@ -1,0 +1,332 @@
+//! Follows an application's program as entries are applied. It may differ from the one that first
+//! applied an entry, so this tracks the version in force, and passes replies and digests to the
+//! [`Verifier`].
+
+use messages::field_hashes::FieldHashes;
+use messages::outcomes::DigestKind;
+use messages::{Item, Level, LogIndex};
+
+use super::Program;
+use super::verifier::{DifferenceKind, EntryOutcome, Verifier};
+use crate::machine::{FieldHashSteps, StateMachine, Upgrade};
+use crate::os::panics::catch;
+use crate::storage::WalError;
+
+/// Maximum number of commands that the description of an entry names.
+const MAX_NAMED_COMMANDS: usize = 3;
+
+/// An application's program, and what is known about the state that it has computed.
+pub(crate) struct Deployment {
+    program: Program,
+    /// `None` unless this is a node of an application.
+    verifier: Option<Box<Verifier>>,
+    /// Whether the state is still the initial one that this program created.
+    pub is_pristine: bool,
+    /// The entry that stated a new cluster's version, if this process has applied it.
+    formed_at: Option<LogIndex>,
+    /// The last entry since the node started that contained a command, or raised the version.
+    pub last_change: LogIndex,
+    /// Why this program cannot continue the state.
+    failure: Option<String>,
+    /// Whether subscribers must be sent a reset, because possibly wrong changes were withheld from
+    /// them.
+    owes_reset: bool,
+    /// The digest that is to be computed in the background, and the entry after which it was taken.
+    costly_digest: Option<(LogIndex, FieldHashSteps)>,
+    /// How far the log could be applied in the last turn.
+    pub commit: LogIndex,
+}
+
+/// What subscribers get instead of the changes of a turn, if those may be wrong.
+pub(crate) enum WithheldChanges {
+    Nothing,
+    Reset,
+}
+
+/// Adds up the steps of a digest. The result has no fields if the state machine panics.
+pub fn hash_state(steps: impl Iterator<Item = FieldHashes>) -> FieldHashes {
+    let add = |mut sum: FieldHashes, step: FieldHashes| {
+        sum.add_all(&step);
+        sum
+    };
+    catch(|| steps.reduce(add)).ok().flatten().unwrap_or_default()
+}
+
+impl Deployment {
+    pub fn new(is_pristine: bool) -> Deployment {
+        Deployment {
+            program: Program { version: u32::MAX, oldest_version: 1, accepts_differences: false },
+            verifier: None,
+            is_pristine,
+            formed_at: None,
+            last_change: LogIndex(0),
+            failure: None,
+            owes_reset: false,
+            costly_digest: None,
+            commit: LogIndex(0),
+        }
+    }
+
+    pub fn set_program(&mut self, program: Program) {
+        self.program = program;
+    }
+
+    /// Has the outcomes of entries checked, from level 14 on.
+    pub fn set_verifier(&mut self, verifier: Verifier) {
+        self.verifier = Some(Box::new(verifier));
+    }
+
+    /// Returns the verifier, if this is a node of an application.
+    pub fn verifier(&self) -> Option<&Verifier> {
+        self.verifier.as_deref()
+    }
+
+    /// Like [`verifier`](Self::verifier), but mutable.
+    pub fn verifier_mut(&mut self) -> Option<&mut Verifier> {
+        self.verifier.as_deref_mut()
+    }
+
+    /// Returns the verifier if entries of this level have recorded outcomes.
+    pub fn active_verifier(&self, level: Level) -> Option<&Verifier> {
+        self.verifier().filter(|_| level >= Level::FOURTEENTH)
+    }
+
+    /// Returns whether the state may have changed since the cluster was formed.
+    pub fn has_history(&self) -> bool {
+        !self.is_pristine && self.formed_at != Some(self.last_change)
+    }
+
+    /// Returns whether the state may be stored, or be given to others.
+    pub fn is_trusted(&self) -> bool {
+        self.verifier().is_none_or(Verifier::is_trusted)
+    }
+
+    /// Returns whether no entry is applied until the state is replaced.
+    pub fn is_halted(&self) -> bool {
+        self.verifier().is_some_and(Verifier::is_halted)
+    }
+
+    /// Returns whether the state must not be committed to a database.
+    pub fn is_wrong(&self) -> bool {
+        self.is_halted() || self.failure.is_some()
+    }
+
+    /// Returns whether the version in force is later than this program's.
+    pub fn is_outdated(&self, in_force: u32) -> bool {
+        in_force > self.program.version
+    }
+
+    /// Fails if the program is too old or too new for the state.
+    pub fn check(&self, in_force: u32) -> Result<(), WalError> {
+        let own = self.program.version;
+        match &self.failure {
+            _ if self.is_outdated(in_force) => Err(WalError::outdated(own, in_force)),
+            Some(why) => Err(WalError::refused_by_program(own, why.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if the program has not reproduced the records.
+    pub fn check_reproduced(&self, machine: &impl StateMachine) -> Result<(), WalError> {
+        let refusal = |why| Err(WalError::refused_by_program(self.program.version, why));
+        self.describe_difference(machine).map_or(Ok(()), refusal)
+    }
+
+    /// Tells the state machine the version in force. A pristine state has the program's own
+    /// version.
+    pub fn announce_version(
+        &mut self,
+        machine: &mut impl StateMachine,
+        in_force: u32,
+        holds_data: bool,
+    ) {
+        let version = if self.is_pristine { self.program.version } else { in_force };
+        machine.set_version(version);
+        if holds_data {
+            self.failure = self.program.refusal_of(version);
+        }
+    }
+
+    /// Forgets what was known about a state that the one after `applied` has replaced.
+    pub fn on_state_replaced(&mut self, applied: LogIndex) {
+        self.verifier.iter_mut().for_each(|verifier| verifier.on_state_replaced(applied));
+        (self.is_pristine, self.owes_reset, self.formed_at) = (false, false, None);
+    }
+
+    /// Returns whether the program may go on with the entry after `applied`, which it may have begun.
+    #[inline]
+    pub fn may_apply_after(&self, applied: LogIndex, level: Level, has_begun: bool) -> bool {
+        self.failure.is_none()
+            && (has_begun
+                || self.active_verifier(level).is_none_or(|it| it.may_apply_after(applied)))
+    }
+
+    pub fn must_reads_wait(&self, applied: LogIndex) -> bool {
+        self.verifier().is_some_and(|it| it.must_reads_wait(applied, self.commit))
+    }
+
+    /// Prepares the machine for the items of an entry, and runs its hook if they raise the version
+    /// above `from`. Returns the beginning of the entry's outcome, if that is checked.
+    pub fn begin_items(
+        &mut self,
+        machine: &mut impl StateMachine,
+        (level, from): (Level, u32),
+        index: LogIndex,
+        items: &[Item],
+    ) -> Option<EntryOutcome> {
+        let mut outcome = self.active_verifier(level).map(|_| EntryOutcome::default());
+
+        let to = match items {
+            [Item::RaiseApplicationVersion(to)] => from.max(*to),
+            _ if items.iter().any(|item| item.command().is_some()) => from,
+            _ => return outcome,
+        };
+        self.last_change = index;
+        let was_pristine = std::mem::take(&mut self.is_pristine);
+        if was_pristine && matches!(items, [Item::RaiseApplicationVersion(_)]) {
+            self.formed_at = Some(index);
+        }
+        let refusal = self.program.refusal_of(if was_pristine { to } else { from });
+        if was_pristine || to > from {
+            machine.set_version(to);
+        }
+        if to > from && !was_pristine && refusal.is_none() && to <= self.program.version {
+            machine.on_upgrade(Upgrade::new(from, to));
+        }
+        match &mut outcome {
+            Some(outcome) => outcome.begin(refusal),
+            None => self.failure = refusal,
+        }
+        outcome
+    }
+
+    /// Passes an applied entry's outcome to the verifier. Returns whether callers may get its
+    /// replies.
+    #[inline]
+    pub fn check_outcome(
+        &mut self,
+        index: LogIndex,
+        items: &[Item],
+        outcome: Option<EntryOutcome>,
+    ) -> bool {
+        let Some(verifier) = &mut self.verifier else { return true };
+        let Some(outcome) = outcome else {
+            verifier.records.skip_to(index);
+            return true;
+        };
+        let commands = items.iter().filter_map(Item::command).take(MAX_NAMED_COMMANDS);
+        let agrees = verifier.on_entry(index, outcome, commands.cloned());
+        self.owes_reset |= !agrees;
+        agrees
+    }
+
+    /// Takes a digest of the state after `applied`, if the verifier needs one.
+    pub fn check_state(
+        &mut self,
+        machine: &mut impl StateMachine,
+        applied: LogIndex,
+        has_readers: bool,
+    ) {
+        let Some(verifier) = self.verifier() else { return };
+
+        if let Some(kind) = verifier.digest_to_check(applied, self.commit, has_readers) {
+            self.take_digest(machine, applied, kind);
+        }
+        self.verifier.iter_mut().for_each(|verifier| verifier.begin_deciding(applied));
+    }
+
+    /// Lets a leader record a digest with the outcomes, so that followers have it before any caller
+    /// has its reply.
+    pub fn record_digest(&mut self, machine: &mut impl StateMachine, applied: LogIndex) {
+        let Some((true, anyway)) = self.verifier().map(Verifier::digest_to_record) else { return };
+        if machine.is_hashing_cheap() {
+            self.take_digest(machine, applied, DigestKind::Cheap);
+        } else if anyway {
+            self.take_digest(machine, applied, DigestKind::Costly);
+        }
+    }
+
+    /// Returns by how many bytes the records have grown since the last call.
+    pub fn take_record_growth(&mut self) -> u64 {
+        self.verifier.as_mut().map_or(0, |it| it.records.take_growth())
+    }
+
+    /// Returns `None` if subscribers may get the changes of this turn.
+    pub fn withhold_changes(&mut self) -> Option<WithheldChanges> {
+        let has_difference = self.verifier()?.difference().is_some();
+        match (std::mem::replace(&mut self.owes_reset, has_difference), has_difference) {
+            (_, true) => Some(WithheldChanges::Nothing),
+            (true, false) => Some(WithheldChanges::Reset),
+            (false, false) => None,
+        }
+    }
+
+    /// Takes the digest that goes with a snapshot. Returns whether the state may be stored.
+    pub fn check_before_snapshot(
+        &mut self,
+        machine: &mut impl StateMachine,
+        applied: LogIndex,
+        level: Level,
+    ) -> bool {
+        let Some(verifier) = self.active_verifier(level) else {
+            return true;
+        };
+        let is_computing = verifier.is_computing();
+        if !verifier.is_trusted() {
+            return false;
+        }
+        if machine.is_hashing_cheap() {
+            self.take_digest(machine, applied, DigestKind::Cheap);
+        } else if !is_computing {
+            self.take_digest(machine, applied, DigestKind::Costly);
+        }
+        self.verifier().is_some_and(|it| it.is_trusted() && it.lost_digest.is_none())
+    }
+
+    fn take_digest(&mut self, machine: &mut impl StateMachine, index: LogIndex, kind: DigestKind) {
+        let Some(verifier) = &mut self.verifier else { return };
+        let none = |_| -> FieldHashSteps { Box::new(std::iter::empty()) };
+        let steps = catch(|| machine.field_hashes()).unwrap_or_else(none);
+        if kind == DigestKind::Cheap {
+            verifier.on_digest(index, kind, hash_state(steps));
+        } else {
+            verifier.on_digest_begun(index);
+            self.costly_digest = Some((index, steps));
+        }
+    }
+
+    /// Returns the digest that is to be computed in the background.
+    pub fn take_costly_digest(&mut self) -> Option<(LogIndex, FieldHashSteps)> {
+        self.costly_digest.take()
+    }
+
+    /// Handles a digest that was computed in the background.
+    pub fn on_costly_digest(&mut self, index: LogIndex, digest: FieldHashes) {
+        if let Some(verifier) = &mut self.verifier {
+            verifier.on_digest(index, DigestKind::Costly, digest);
+        }
+    }
+
+    /// Describes the difference that this node has found, without revealing the content of any
+    /// command.
+    pub fn describe_difference(&self, machine: &impl StateMachine) -> Option<String> {
+        let difference = self.verifier()?.difference()?;
+        let names = difference.commands.iter().filter_map(|it| machine.name_command(it));
+        let mut names = Vec::from_iter(names);
+        names.dedup();
+        let (index, names) = (difference.index, names.join(", "));
+        let command = if names.is_empty() { names } else { format!(" (command {names})") };
+        Some(match &difference.cause {
+            DifferenceKind::Replies => {
+                format!("this program gives another reply to entry {index}{command}")
+            }
+            DifferenceKind::State(agreed) => format!(
+                "this program has another state after entry {index}{command}, which last agreed \
+                 after entry {agreed}"
+            ),
+            DifferenceKind::Unreadable(why) => {
+                format!("this program cannot apply entry {index}{command}: {why}")
+            }
+        })
+    }
+}
