@@ -1,7 +1,7 @@
 //! Conventions that hold in every file of the workspace. The items that code may not use are listed
 //! in the `clippy.toml` of `messages`, `states` and `servers`; clippy enforces them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -193,6 +193,37 @@ fn servers_has_layers() {
         "node",
     ];
     check_layers("servers/src", &layers);
+}
+
+/// A feature is a part in a directory of its own, which is given facts and returns decisions. Only
+/// these files connect the parts.
+#[test]
+fn no_feature_is_written_into_the_server() {
+    let allowed = "server admin admission background deploys events health incarnation leadership \
+        memory parts read_only_turns reads requests requests/completion requests/deadlines \
+        slow_machine snapshots status";
+    let group = root().join("servers/src/group");
+    let mut found = BTreeSet::new();
+    for file in files(&root().join("servers/src"), "rs") {
+        let text = fs::read_to_string(&file).expect("UTF-8");
+        let code = || text.lines().filter(|line| !line.trim_start().starts_with("//"));
+        let module = file.strip_prefix(&group).unwrap_or(&file).with_extension("");
+        if code().any(|line| line.starts_with("impl") && line.contains(" Server<")) {
+            let name = module.to_str().expect("UTF-8");
+            found.insert(name.trim_start_matches("server/").to_owned());
+        } else if file.starts_with(&group) {
+            assert!(!code().any(|line| line.contains("Server<")), "{module:?} knows the server");
+        }
+    }
+    assert_eq!(found, allowed.split_whitespace().map(str::to_owned).collect());
+}
+
+#[test]
+fn outcomes_use_no_other_part_of_the_group() {
+    for file in files(&root().join("servers/src/group/outcomes"), "rs") {
+        let text = fs::read_to_string(&file).expect("UTF-8");
+        assert!(!text.contains("crate::group"), "{file:?}");
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 use behavioral_tests::command_line;
-use behavioral_tests::defects::verdict::Verdict;
+use behavioral_tests::defects::verdict::DefectVerdict;
 use behavioral_tests::defects::workspace::Workspace;
 use behavioral_tests::defects::{self, Defect, Detector, record, run};
 use structopt::StructOpt;
@@ -115,9 +115,9 @@ fn try_defects(root: &Path, all: &[Defect], chosen: &[&Defect], records: bool) -
     run::run(root, all, chosen, &old, |defect, verdict| {
         let name = defect.name.clone();
         match verdict {
-            Verdict::Found { seed, .. } => new.extend(seed.map(|seed| (name, seed))),
-            Verdict::Missed => missed.push(name),
-            Verdict::Broken(_) => broken.push(name),
+            DefectVerdict::Found { seed, .. } => new.extend(seed.map(|seed| (name, seed))),
+            DefectVerdict::Missed => missed.push(name),
+            DefectVerdict::Broken(_) => broken.push(name),
         }
         // After each defect, so that an interrupted search is not lost.
         if records { record::write(root, &new) } else { Ok(()) }

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail};
 use super::detector::{Run, Target};
 use super::switches::VARIABLE;
 use super::trial::Position;
-use super::verdict::{self, Ended, Verdict};
+use super::verdict::{self, DefectVerdict, Ended};
 use super::workspace::{TestProgram, Workspace};
 use super::{Defect, Detector};
 use crate::subject::Subject;
@@ -67,7 +67,7 @@ impl Programs {
         name: &str,
         position: Position,
         threads: usize,
-    ) -> Result<Verdict> {
+    ) -> Result<DefectVerdict> {
         let (subject, option, value) = match run {
             Run::Seed(subject, seed) => (subject, "--seed", seed.to_string()),
             Run::Seeds(subject, last) => (subject, "--seeds", format!("1..{}", last + 1)),
@@ -99,7 +99,7 @@ impl Programs {
         let mut command = self.simulation(subject)?;
         command.args(["--count", "--seeds", &format!("{seeds:?}")]);
         let ended = self.end_of(command, name, position)?;
-        if let Verdict::Broken(why) = verdict::of_simulation(&ended) {
+        if let DefectVerdict::Broken(why) = verdict::of_simulation(&ended) {
             bail!(why);
         }
         Ok(ended.output.lines().filter_map(verdict::failed_seed).count())

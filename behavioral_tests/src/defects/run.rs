@@ -15,7 +15,7 @@ use super::programs::Programs;
 use super::record::Record;
 use super::switches::Switches;
 use super::trial::{Position, Trials};
-use super::verdict::Verdict;
+use super::verdict::DefectVerdict;
 use super::workspace::Workspace;
 use super::{Defect, Detector};
 
@@ -44,7 +44,7 @@ pub fn run(
     all: &[Defect],
     chosen: &[&Defect],
     record: &Record,
-    mut on_verdict: impl FnMut(&Defect, Verdict) -> Result<()>,
+    mut on_verdict: impl FnMut(&Defect, DefectVerdict) -> Result<()>,
 ) -> Result<()> {
     let (workspace, refused) = switched_copy(root, all)?;
     let programs = Programs::build(workspace, chosen)?;
@@ -52,10 +52,10 @@ pub fn run(
     let threads = (cores / chosen.len()).max(1);
     let trials = Trials::new(|run: &_, name: &_, position| {
         let verdict = programs.run(run, name, position, threads);
-        verdict.unwrap_or_else(|error| Verdict::Broken(format!("{error:#}")))
+        verdict.unwrap_or_else(|error| DefectVerdict::Broken(format!("{error:#}")))
     });
     let verdict_of = |defect: &Defect| match refused.get(&defect.name) {
-        Some(why) => Verdict::Broken(why.clone()),
+        Some(why) => DefectVerdict::Broken(why.clone()),
         None => trials.verdict(defect, record.get(&defect.name).copied()),
     };
     let queue = Mutex::new(longest_first(chosen, record).into_iter());
@@ -89,11 +89,13 @@ fn longest_first<'a>(defects: &[&'a Defect], record: &Record) -> Vec<&'a Defect>
     sorted
 }
 
-fn print_row(progress: &str, defect: &Defect, verdict: &Verdict, took: Duration) {
+fn print_row(progress: &str, defect: &Defect, verdict: &DefectVerdict, took: Duration) {
     let (word, seed, detail) = match verdict {
-        Verdict::Found { seed, by } => ("found", *seed, clip(by)),
-        Verdict::Missed => ("NOT FOUND", None, format!("should be found by: {}", defect.detector)),
-        Verdict::Broken(why) => ("BROKEN", None, why.clone()),
+        DefectVerdict::Found { seed, by } => ("found", *seed, clip(by)),
+        DefectVerdict::Missed => {
+            ("NOT FOUND", None, format!("should be found by: {}", defect.detector))
+        }
+        DefectVerdict::Broken(why) => ("BROKEN", None, why.clone()),
     };
     let seed = seed.map(|seed| seed.to_string()).unwrap_or_default();
     let (name, rule, seconds) = (&defect.name, &defect.rule, took.as_secs_f64());

@@ -13,7 +13,7 @@ pub struct Ended {
 
 /// Whether a defect was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum DefectVerdict {
     /// The detector found the defect.
     Found {
         /// The seed that failed. `None` for a test.
@@ -41,19 +41,23 @@ fn is_simulator_crash(violation: &str) -> bool {
 }
 
 /// Interprets a run of the simulator.
-pub fn of_simulation(ended: &Ended) -> Verdict {
+pub fn of_simulation(ended: &Ended) -> DefectVerdict {
     let mut failures = ended.output.lines().filter_map(failed_seed);
     if let Some((seed, what)) = failures.clone().find(|(_, what)| is_simulator_crash(what)) {
-        return Verdict::Broken(format!("the simulator itself failed in seed {seed}: {what}"));
+        return DefectVerdict::Broken(format!(
+            "the simulator itself failed in seed {seed}: {what}"
+        ));
     }
     match ended.code {
-        Some(0) => Verdict::Missed,
+        Some(0) => DefectVerdict::Missed,
         Some(1) => match failures.next() {
-            Some((seed, what)) => Verdict::Found { seed: Some(seed), by: what.to_owned() },
-            None => Verdict::Broken("the simulator failed without a seed".to_owned()),
+            Some((seed, what)) => DefectVerdict::Found { seed: Some(seed), by: what.to_owned() },
+            None => DefectVerdict::Broken("the simulator failed without a seed".to_owned()),
         },
-        Some(code) => Verdict::Broken(format!("the simulator exited with {code}")),
-        None => Verdict::Broken("the simulator was ended by a signal or the time limit".to_owned()),
+        Some(code) => DefectVerdict::Broken(format!("the simulator exited with {code}")),
+        None => DefectVerdict::Broken(
+            "the simulator was ended by a signal or the time limit".to_owned(),
+        ),
     }
 }
 
@@ -64,14 +68,16 @@ pub(super) fn failed_seed(line: &str) -> Option<(u64, &str)> {
 }
 
 /// Interprets a run of a single test.
-pub fn of_test(name: &str, ended: &Ended) -> Verdict {
+pub fn of_test(name: &str, ended: &Ended) -> DefectVerdict {
     let said =
         |what: &str| ended.output.lines().any(|line| line == format!("test {name} ... {what}"));
     match ended.code {
-        Some(0) if said("ok") => Verdict::Missed,
-        Some(0) => Verdict::Broken(format!("there is no test {name}")),
-        Some(101) if said("FAILED") => Verdict::Found { seed: None, by: name.to_owned() },
-        Some(code) => Verdict::Broken(format!("the test's program exited with {code}")),
-        None => Verdict::Broken("the test was ended by a signal or the time limit".to_owned()),
+        Some(0) if said("ok") => DefectVerdict::Missed,
+        Some(0) => DefectVerdict::Broken(format!("there is no test {name}")),
+        Some(101) if said("FAILED") => DefectVerdict::Found { seed: None, by: name.to_owned() },
+        Some(code) => DefectVerdict::Broken(format!("the test's program exited with {code}")),
+        None => {
+            DefectVerdict::Broken("the test was ended by a signal or the time limit".to_owned())
+        }
     }
 }

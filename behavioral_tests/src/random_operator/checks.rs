@@ -8,7 +8,7 @@ use client::{Client, Reply};
 use serde::Deserialize;
 
 use super::application::{LIST, call, read_list};
-use super::commands::Outcome;
+use super::commands::CommandOutcome;
 use super::deployment::{Deployment, Host, HostId};
 use super::ledger::Contents;
 use super::status::Status;
@@ -171,7 +171,7 @@ impl Deployment<'_> {
 
     /// Checks the voters that a command names in its last line, as in `done: d, e, f vote`. They
     /// must be the expected ones, and must vote as soon as the command has ended.
-    pub fn check_printed_voters(&mut self, outcome: &Outcome) -> Result<()> {
+    pub fn check_printed_voters(&mut self, outcome: &CommandOutcome) -> Result<()> {
         let expected = self.names(&self.voters());
         let last = outcome.text.lines().rfind(|line| line.contains(" vote"));
         let printed = last.map(|line| self.names_in(line.split(" vote").next().unwrap_or(line)));

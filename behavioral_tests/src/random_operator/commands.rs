@@ -23,7 +23,7 @@ const INTERRUPTED: f64 = 0.3;
 
 /// How a command has ended.
 #[derive(Debug)]
-pub struct Outcome {
+pub struct CommandOutcome {
     line: String,
     host: String,
     /// `None` if a signal has ended it.
@@ -32,7 +32,7 @@ pub struct Outcome {
     pub text: String,
 }
 
-impl Outcome {
+impl CommandOutcome {
     pub fn is_success(&self) -> bool {
         self.code == Some(0)
     }
@@ -43,7 +43,7 @@ impl Outcome {
     }
 
     /// Returns the outcome if it is a success.
-    pub fn success(self) -> Result<Outcome> {
+    pub fn success(self) -> Result<CommandOutcome> {
         if self.is_success() { Ok(self) } else { Err(self.error("fails")) }
     }
 
@@ -61,7 +61,7 @@ impl Outcome {
     }
 }
 
-impl fmt::Display for Outcome {
+impl fmt::Display for CommandOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}$ raft {}", self.host, self.line)?;
         self.text.lines().try_for_each(|line| writeln!(f, "        {line}"))?;
@@ -86,16 +86,16 @@ impl Running {
     }
 
     /// Kills the command unless it has ended.
-    fn kill(mut self) -> Result<Outcome> {
+    fn kill(mut self) -> Result<CommandOutcome> {
         self.child.kill()?;
         let (code, mut text) = (self.child.wait()?.code(), Vec::new());
         self.output.rewind()?;
         self.output.read_to_end(&mut text)?;
         let text = String::from_utf8_lossy(&text).into_owned();
-        Ok(Outcome { line: self.line, host: self.host, code, text })
+        Ok(CommandOutcome { line: self.line, host: self.host, code, text })
     }
 
-    fn finish(self) -> Result<Outcome> {
+    fn finish(self) -> Result<CommandOutcome> {
         let has_ended = self.ends_within(2 * TIMEOUT)?;
         let outcome = self.kill()?;
         ensure!(has_ended, outcome.error("does not end"));
@@ -124,12 +124,12 @@ impl Deployment<'_> {
     }
 
     /// Runs a command once, without an entry in the journal.
-    pub fn run_quietly(&mut self, host: HostId, line: &str) -> Result<Outcome> {
+    pub fn run_quietly(&mut self, host: HostId, line: &str) -> Result<CommandOutcome> {
         self.begin(host, line)?.finish()
     }
 
     /// Runs a command once.
-    pub fn run(&mut self, host: HostId, line: &str) -> Result<Outcome> {
+    pub fn run(&mut self, host: HostId, line: &str) -> Result<CommandOutcome> {
         self.run_quietly(host, line).inspect(|outcome| self.note(format_args!("{outcome}")))
     }
 
@@ -138,8 +138,8 @@ impl Deployment<'_> {
         &mut self,
         host: HostId,
         line: &str,
-        mut is_worth_repeating: impl FnMut(&mut Self, &Outcome) -> bool,
-    ) -> Result<Outcome> {
+        mut is_worth_repeating: impl FnMut(&mut Self, &CommandOutcome) -> bool,
+    ) -> Result<CommandOutcome> {
         let start = Instant::now();
         loop {
             self.supervise()?;
@@ -153,17 +153,17 @@ impl Deployment<'_> {
     }
 
     /// Repeats a command for a while as long as it says that it may work later.
-    pub fn persist(&mut self, host: HostId, line: &str) -> Result<Outcome> {
+    pub fn persist(&mut self, host: HostId, line: &str) -> Result<CommandOutcome> {
         self.repeat_while(host, line, |_, outcome| outcome.is_temporary())
     }
 
     /// Like [`persist`](Self::persist), for a command that must succeed.
-    pub fn insist(&mut self, host: HostId, line: &str) -> Result<Outcome> {
+    pub fn insist(&mut self, host: HostId, line: &str) -> Result<CommandOutcome> {
         self.persist(host, line)?.success()
     }
 
     /// Like [`insist`](Self::insist), on a random host whose node is up.
-    pub fn insist_anywhere(&mut self, line: &str) -> Result<Outcome> {
+    pub fn insist_anywhere(&mut self, line: &str) -> Result<CommandOutcome> {
         let host = self.any_host()?;
         self.insist(host, line)
     }

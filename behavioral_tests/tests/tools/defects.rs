@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use behavioral_tests::defects::detector::{Target, Test};
 use behavioral_tests::defects::switches::Switches;
-use behavioral_tests::defects::verdict::{Ended, Verdict, of_simulation, of_test};
+use behavioral_tests::defects::verdict::{DefectVerdict, Ended, of_simulation, of_test};
 use behavioral_tests::defects::{DIRECTORY, Defect, Detector, load, named, record};
 use behavioral_tests::subject::Subject;
 
@@ -133,13 +133,13 @@ fn ended(code: Option<i32>, output: &str) -> Ended {
 fn a_find_of_the_simulator_names_its_seed() {
     let found = of_simulation(&ended(Some(1), "n1 …\n\nseed 17: stale: an answer\nrepeat: …\n"));
     let by = "stale: an answer".to_owned();
-    assert_eq!(found, Verdict::Found { seed: Some(17), by });
+    assert_eq!(found, DefectVerdict::Found { seed: Some(17), by });
     for file in ["states/src/log.rs", "raft/simulation/src/disk.rs"] {
         let output = format!("seed 2: assert: panicked at {file}:9:9:\ngap");
         let verdict = of_simulation(&ended(Some(1), &output));
-        assert!(matches!(verdict, Verdict::Found { .. }), "{verdict:?}");
+        assert!(matches!(verdict, DefectVerdict::Found { .. }), "{verdict:?}");
     }
-    assert_eq!(of_simulation(&ended(Some(0), "seeds       40\n")), Verdict::Missed);
+    assert_eq!(of_simulation(&ended(Some(0), "seeds       40\n")), DefectVerdict::Missed);
     for (code, output) in [
         (None, "seed 17: stale: an answer"),
         (Some(101), "seed 17 did not fail again: panicked"),
@@ -149,7 +149,7 @@ fn a_find_of_the_simulator_names_its_seed() {
         (Some(1), "seed 3: stale\nseed 4: assert: panicked at behavioral_tests/src/lib.rs:6:9:"),
     ] {
         let verdict = of_simulation(&ended(code, output));
-        assert!(matches!(verdict, Verdict::Broken(_)), "{output}: {verdict:?}");
+        assert!(matches!(verdict, DefectVerdict::Broken(_)), "{output}: {verdict:?}");
     }
 }
 
@@ -160,8 +160,8 @@ fn a_find_of_a_test_names_it() {
     let failed = "running 1 test\ntest a::b ... FAILED\n";
     let found = of_test("a::b", &ended(Some(101), failed));
     let by = "a::b".to_owned();
-    assert_eq!(found, Verdict::Found { seed: None, by });
-    assert_eq!(of_test("a::b", &ended(Some(0), "test a::b ... ok\n")), Verdict::Missed);
+    assert_eq!(found, DefectVerdict::Found { seed: None, by });
+    assert_eq!(of_test("a::b", &ended(Some(0), "test a::b ... ok\n")), DefectVerdict::Missed);
     for (code, output) in [
         (Some(0), "running 0 tests\n"),
         (Some(101), "test a::c ... FAILED\n"),
@@ -169,6 +169,6 @@ fn a_find_of_a_test_names_it() {
         (None, failed),
     ] {
         let verdict = of_test("a::b", &ended(code, output));
-        assert!(matches!(verdict, Verdict::Broken(_)), "{output}: {verdict:?}");
+        assert!(matches!(verdict, DefectVerdict::Broken(_)), "{output}: {verdict:?}");
     }
 }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use behavioral_tests::defects::Defect;
 use behavioral_tests::defects::detector::Run;
 use behavioral_tests::defects::trial::{Position, Trials};
-use behavioral_tests::defects::verdict::Verdict;
+use behavioral_tests::defects::verdict::DefectVerdict;
 
 const SIMULATE: &str = "simulate within 50 seeds";
 const TEST: &str = "cargo test -p any --test all one";
@@ -15,22 +15,29 @@ fn defect(name: &str, detector: &str) -> Defect {
     Defect::parse(name, &format!("Wrong.\nRule: any\nFound by: {detector}\n{diff}")).unwrap()
 }
 
-fn found(seed: Option<u64>) -> Verdict {
-    Verdict::Found { seed, by: "stale".to_owned() }
+fn found(seed: Option<u64>) -> DefectVerdict {
+    DefectVerdict::Found { seed, by: "stale".to_owned() }
 }
 
 /// A detector in which these seeds fail. The test fails if any seed does.
-fn verdict(run: &Run, failing: &[u64]) -> Verdict {
+fn verdict(run: &Run, failing: &[u64]) -> DefectVerdict {
     let first = failing.iter().find(|seed| match run {
         Run::Seed(_, only) => *seed == only,
         Run::Seeds(_, last) => *seed <= last,
         Run::Test(_) => true,
     });
-    first.map_or(Verdict::Missed, |seed| found((!matches!(run, Run::Test(_))).then_some(*seed)))
+    first.map_or(DefectVerdict::Missed, |seed| {
+        found((!matches!(run, Run::Test(_))).then_some(*seed))
+    })
 }
 
 /// Returns the verdict and the runs, if these seeds fail with the defect and without it.
-fn tried(detector: &str, recorded: Option<u64>, on: &[u64], off: &[u64]) -> (Verdict, String) {
+fn tried(
+    detector: &str,
+    recorded: Option<u64>,
+    on: &[u64],
+    off: &[u64],
+) -> (DefectVerdict, String) {
     let runs = RefCell::new(Vec::new());
     let trials = Trials::new(|run: &Run, _: &str, position| {
         runs.borrow_mut().push(format!("{run} {position:?}"));
@@ -46,8 +53,8 @@ fn the_recorded_seed_comes_before_the_budget() {
         (Some(50), &[3, 50][..], found(Some(50)), "seed 50 On, seed 50 Off"),
         (Some(9), &[3], found(Some(3)), "seed 9 On, seeds 1 to 50 On, seed 3 Off"),
         (None, &[3], found(Some(3)), "seeds 1 to 50 On, seed 3 Off"),
-        (Some(9), &[], Verdict::Missed, "seed 9 On, seeds 1 to 50 On"),
-        (Some(51), &[51], Verdict::Missed, "seeds 1 to 50 On"),
+        (Some(9), &[], DefectVerdict::Missed, "seed 9 On, seeds 1 to 50 On"),
+        (Some(51), &[51], DefectVerdict::Missed, "seeds 1 to 50 On"),
     ] {
         assert_eq!(tried(SIMULATE, recorded, failing, &[]), (verdict, runs.to_owned()));
     }
@@ -57,7 +64,7 @@ fn the_recorded_seed_comes_before_the_budget() {
 fn a_failure_that_needs_no_defect_is_no_find() {
     assert_eq!(tried(TEST, None, &[3], &[]).0, found(None));
     for (detector, run) in [(SIMULATE, "seed 3".to_owned()), (TEST, format!("`{TEST}`"))] {
-        let broken = Verdict::Broken(format!("{run} also fails without a defect: stale"));
+        let broken = DefectVerdict::Broken(format!("{run} also fails without a defect: stale"));
         assert_eq!(tried(detector, None, &[3], &[3]).0, broken);
     }
 }
@@ -69,7 +76,7 @@ fn defects_share_a_control_only_if_seed_and_profile_are_the_same() {
         Position::On => verdict(run, &[3, 4]),
         Position::Off => {
             controls.borrow_mut().push(name.to_owned());
-            Verdict::Missed
+            DefectVerdict::Missed
         }
     });
     let twins = "simulate twins within 50 seeds";

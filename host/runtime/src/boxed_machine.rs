@@ -1,15 +1,12 @@
 //! A state machine of any type behind one type. The server is generic over its state machine, so each
 //! application, and each test with a machine of its own, would otherwise compile all of it again.
 
-use std::any::Any;
-
 use messages::field_hashes::FieldHashes;
 use messages::{Level, LogTime};
-use servers::machine::defrag::Pass;
-use servers::machine::typed::Timer;
-use servers::machine::{
-    Applied, Chunks, DigestSteps, FieldHashSteps, StateMachine, Unreadable, Upgrade,
+use servers::machine::hooks::{
+    FieldHashSteps, Hosting, Scheduling, Versioned, apply_and_hash, field_hashes,
 };
+use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable, Upgrade};
 
 use crate::hashing_budget::HashingBudget;
 
@@ -48,14 +45,6 @@ impl StateMachine for BoxedMachine {
         self.0.raise_level(level);
     }
 
-    fn on_recovered(&self, command: &[u8]) {
-        self.0.on_recovered(command);
-    }
-
-    fn prefetch(&self, commands: &[&[u8]]) {
-        self.0.prefetch(commands);
-    }
-
     fn advance(&mut self, at: Applied) {
         self.0.advance(at);
     }
@@ -92,10 +81,6 @@ impl StateMachine for BoxedMachine {
         self.0.snapshot()
     }
 
-    fn is_blocked_by_snapshots(&self) -> bool {
-        self.0.is_blocked_by_snapshots()
-    }
-
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
         self.1.on_restored(chunk.len());
         self.0.restore(chunk)
@@ -113,40 +98,12 @@ impl StateMachine for BoxedMachine {
         self.0.failure()
     }
 
-    fn on_installed(&self) {
-        self.0.on_installed();
-    }
-
-    fn on_resumed(&self) {
-        self.0.on_resumed();
-    }
-
-    fn quick_digest(&self) -> Option<u64> {
-        self.0.quick_digest()
-    }
-
     fn deep_digest(&mut self) -> DigestSteps {
         self.0.deep_digest()
     }
 
-    fn on_disk(&mut self) -> Option<&mut dyn Any> {
-        self.0.on_disk()
-    }
-
-    fn is_typed(&self) -> bool {
-        self.0.is_typed()
-    }
-
-    fn has_untracked_deadlines(&self) -> bool {
-        self.0.has_untracked_deadlines()
-    }
-
     fn needs_large_stack() -> bool {
         true // the type is unknown, and only the pages that are touched use memory
-    }
-
-    fn next_timer(&self, version: u32) -> Option<Timer> {
-        self.0.next_timer(version)
     }
 
     fn set_version(&mut self, version: u32) {
@@ -157,6 +114,29 @@ impl StateMachine for BoxedMachine {
         self.0.on_upgrade(upgrade);
     }
 
+    fn scheduling(&self) -> &dyn Scheduling {
+        self.0.scheduling()
+    }
+
+    fn versioned(&self) -> Option<&dyn Versioned> {
+        Some(self)
+    }
+
+    fn versioned_mut(&mut self) -> Option<&mut dyn Versioned> {
+        Some(self)
+    }
+
+    fn hosting(&self) -> &dyn Hosting {
+        self.0.hosting()
+    }
+
+    fn hosting_mut(&mut self) -> &mut dyn Hosting {
+        self.0.hosting_mut()
+    }
+}
+
+#[deny(clippy::missing_trait_methods)]
+impl Versioned for BoxedMachine {
     fn apply_and_hash(
         &mut self,
         at: Applied,
@@ -164,11 +144,11 @@ impl StateMachine for BoxedMachine {
         reply: &mut Vec<u8>,
         outcome: &mut FieldHashes,
     ) -> Result<(), String> {
-        self.0.apply_and_hash(at, command, reply, outcome)
+        apply_and_hash(&mut *self.0, at, command, reply, outcome)
     }
 
-    fn field_hashes(&mut self) -> FieldHashSteps {
-        self.1.measure(|| self.0.field_hashes())
+    fn field_hashes(&mut self) -> Option<FieldHashSteps> {
+        Some(self.1.measure(|| field_hashes(&mut *self.0)))
     }
 
     fn is_hashing_cheap(&mut self) -> bool {
@@ -176,38 +156,14 @@ impl StateMachine for BoxedMachine {
     }
 
     fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
-        self.0.refuse_if_unreadable(command)
-    }
-
-    fn command_kind(&self, command: &[u8]) -> u64 {
-        self.0.command_kind(command)
-    }
-
-    fn runs_script(&self, command: &[u8]) -> bool {
-        self.0.runs_script(command)
-    }
-
-    fn is_refusal(&self, reply: &[u8]) -> bool {
-        self.0.is_refusal(reply)
-    }
-
-    fn name_command(&self, command: &[u8]) -> Option<String> {
-        self.0.name_command(command)
+        self.0.versioned()?.refuse_if_unreadable(command)
     }
 
     fn why_unreadable(&self) -> Option<String> {
-        self.0.why_unreadable()
+        self.0.versioned()?.why_unreadable()
     }
 
     fn accept_differences(&mut self) {
-        self.0.accept_differences();
-    }
-
-    fn defragment(&mut self, pass: &mut Pass) {
-        self.0.defragment(pass);
-    }
-
-    fn act_locally(&mut self, request: &[u8]) {
-        self.0.act_locally(request);
+        self.0.versioned_mut().into_iter().for_each(Versioned::accept_differences);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use servers::machine::FieldHashSteps;
+use servers::machine::hooks::FieldHashSteps;
 
 /// The longest digest that a reply waits for. An unoptimized build is slower at everything else, too.
 const LIMIT: Duration = Duration::from_micros(if cfg!(debug_assertions) { 2_000 } else { 100 });

@@ -141,7 +141,7 @@ pub(crate) fn of_backup(
     if let Some(why) = program.refusal_of(stored) {
         return Err(format!("{name}: {why}").into());
     }
-    if machine.on_disk().is_none() {
+    if machine.hosting_mut().on_disk().is_none() {
         let mut reader = backup::read(&file).map_err(describe)?;
         snapshots::restore(&mut reader, &mut (machine, Sessions::default())).map_err(describe)?;
     }
@@ -199,7 +199,7 @@ pub(crate) fn of_survivor(
     if found.meta.position.index.0 == 0 {
         return Err(format!("{name} holds no entries. Use another node's directory, or a backup"));
     }
-    if found.state.0.is_typed() {
+    if found.state.0.scheduling().is_typed() {
         // A lost cluster cannot be upgraded, so its state may use any encoding that it needs.
         found.state.0.raise_level(Level::NEWEST);
     }

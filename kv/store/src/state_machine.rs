@@ -20,6 +20,7 @@ pub mod subscriber_counts;
 pub mod transactions;
 
 use machine::defrag::{Defragment, Pass};
+use machine::hooks::{Hosting, Scheduling};
 use machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use messages::{Level, LogTime};
 
@@ -78,38 +79,11 @@ impl StateMachine for Store {
         self.serve_readers(|query, reply| self.view().answer(query, true, reply));
     }
 
-    fn on_recovered(&self, command: &[u8]) {
-        let Some((scope, request)) = mirror::scoped(command) else { return };
-        match Transaction::of(&request) {
-            Some(all) => all
-                .commands()
-                .filter_map(mirror::scoped)
-                .for_each(|one| self.presume_user_change(one)),
-            None => self.presume_user_change((scope, request)),
-        }
-    }
-
     fn raise_level(&mut self, level: Level) {
         self.set_level(level);
         if level >= Level::NINTH {
             self.state.now.wall_offset.get_or_insert(0);
         }
-    }
-
-    fn command_kind(&self, command: &[u8]) -> u64 {
-        command_kinds::of(command)
-    }
-
-    fn runs_script(&self, command: &[u8]) -> bool {
-        command_kinds::has_script(command)
-    }
-
-    fn is_refusal(&self, reply: &[u8]) -> bool {
-        command_kinds::is_refusal(reply)
-    }
-
-    fn prefetch(&self, commands: &[&[u8]]) {
-        prefetch::first_keys(self.view(), commands);
     }
 
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
@@ -137,10 +111,6 @@ impl StateMachine for Store {
         self.end_notifications();
         self.sync_wall_clock();
         self.end_effects();
-        self.stopwatch().restart();
-    }
-
-    fn on_resumed(&self) {
         self.stopwatch().restart();
     }
 
@@ -183,31 +153,78 @@ impl StateMachine for Store {
         snapshot::read(self, chunk).ok_or(Unreadable("a chunk of a store"))
     }
 
-    fn on_installed(&self) {
-        self.announce_if_replaced();
-    }
-
     /// Visits every pair.
     fn digest(&self) -> u64 {
         digests::whole(self, &Default::default())
-    }
-
-    fn quick_digest(&self) -> Option<u64> {
-        Some(digests::quick(self))
     }
 
     fn deep_digest(&mut self) -> DigestSteps {
         digests::deep(self)
     }
 
-    fn act_locally(&mut self, request: &[u8]) {
-        let mut request = Arguments::decode_unchecked(request);
-        Scope::take(&mut request);
-        export::apply(self, &request);
+    fn scheduling(&self) -> &dyn Scheduling {
+        self
+    }
+
+    fn hosting(&self) -> &dyn Hosting {
+        self
+    }
+
+    fn hosting_mut(&mut self) -> &mut dyn Hosting {
+        self
+    }
+}
+
+impl Scheduling for Store {
+    fn prefetch(&self, commands: &[&[u8]]) {
+        prefetch::first_keys(self.view(), commands);
+    }
+
+    fn command_kind(&self, command: &[u8]) -> u64 {
+        command_kinds::of(command)
+    }
+
+    fn runs_script(&self, command: &[u8]) -> bool {
+        command_kinds::has_script(command)
+    }
+
+    fn is_refusal(&self, reply: &[u8]) -> bool {
+        command_kinds::is_refusal(reply)
+    }
+
+    fn on_resumed(&self) {
+        self.stopwatch().restart();
+    }
+}
+
+impl Hosting for Store {
+    fn on_recovered(&self, command: &[u8]) {
+        let Some((scope, request)) = mirror::scoped(command) else { return };
+        match Transaction::of(&request) {
+            Some(all) => all
+                .commands()
+                .filter_map(mirror::scoped)
+                .for_each(|one| self.presume_user_change(one)),
+            None => self.presume_user_change((scope, request)),
+        }
+    }
+
+    fn on_installed(&self) {
+        self.announce_if_replaced();
+    }
+
+    fn quick_digest(&self) -> Option<u64> {
+        Some(digests::quick(self))
     }
 
     fn defragment(&mut self, pass: &mut Pass) {
         self.state.databases.defragment(pass);
+    }
+
+    fn act_locally(&mut self, request: &[u8]) {
+        let mut request = Arguments::decode_unchecked(request);
+        Scope::take(&mut request);
+        export::apply(self, &request);
     }
 }
 

@@ -305,7 +305,7 @@ impl<A: Application> Builder<A> {
         let factory = move || {
             let mut machine = factory();
             if program.accepts_differences {
-                machine.accept_differences();
+                machine.versioned_mut().into_iter().for_each(|it| it.accept_differences());
             }
             machine
         };

@@ -77,9 +77,7 @@ pub mod untyped {
     pub use messages::field_hashes::{
         Agreement, FieldHashes, FieldPath, hash_bytes, hash_float, hash_integer,
     };
-    pub use servers::machine::{
-        Chunks, DigestSteps, FieldHashSteps, StateMachine, Unreadable, one_chunk,
-    };
+    pub use servers::machine::{Chunks, DigestSteps, StateMachine, Unreadable, hooks, one_chunk};
 
     pub use crate::application::Untyped;
 }

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use raft::batteries::Objects;
-use raft::untyped::{FieldHashSteps, FieldHashes, FieldPath, hash_bytes};
+use raft::untyped::hooks::{FieldHashSteps, Hosting, Scheduling, Versioned, apply_and_hash};
+use raft::untyped::{FieldHashes, FieldPath, hash_bytes};
 use raft::{At, Chunks, DigestSteps, Level, LogIndex, LogTime, StateMachine, Unreadable, Upgrade};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -222,50 +223,6 @@ impl StateMachine for Machine {
         }
     }
 
-    fn apply_and_hash(
-        &mut self,
-        at: At,
-        command: &[u8],
-        reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
-    ) -> Result<(), String> {
-        let Some(batch) = Batch::decode(command) else {
-            return lock(&self.objects).apply_and_hash(at, command, reply, outcome);
-        };
-        let batch = batch.map_err(|error| error.to_string())?;
-        let results = self.run(&batch, Some(at.index.0), at.time)?;
-        let place = FieldPath::ROOT.at(at.place as u64);
-        results.iter().zip(0..).for_each(|(result, call)| result.add_to(place.at(call), outcome));
-        reply.extend(pack(&results::reply(&results, self.level >= Level::FOURTEENTH)));
-        self.shared.in_flight.on_applied(batch.id, results);
-        Ok(())
-    }
-
-    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
-        let (mut batch, Shared { runner, version, .. }) =
-            (Batch::decode(command)?.ok()?, &*self.shared);
-        let mut is_changed = false;
-        Python::attach(|py| {
-            for call in &mut batch.calls {
-                let read = runner.call_method1(py, "read", (&*call.method, &call.arguments[..]));
-                if let Some(why) = read.err().and_then(|error| unreadable(py, &error)) {
-                    let why =
-                        format!("the leader runs version {version}, and cannot read it: {why}");
-                    (*call, is_changed) =
-                        (Call { method: REFUSED.into(), arguments: why.into() }, true);
-                }
-            }
-        });
-        is_changed.then(|| batch.encode())
-    }
-
-    fn name_command(&self, command: &[u8]) -> Option<String> {
-        let calls = Batch::decode(command)?.ok()?.calls.into_iter();
-        let methods =
-            BTreeSet::from_iter(calls.map(|call| call.method).filter(|it| **it != *REFUSED));
-        Some(Vec::from_iter(methods).join(", "))
-    }
-
     fn set_version(&mut self, version: u32) {
         self.version_in_force = version;
     }
@@ -289,10 +246,6 @@ impl StateMachine for Machine {
             run().map_err(|error| report(py, &activity.describe(), &error))
         });
         upgraded.unwrap_or_else(|why| fail(why));
-    }
-
-    fn accept_differences(&mut self) {
-        self.accepts_losses = true;
     }
 
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
@@ -345,18 +298,8 @@ impl StateMachine for Machine {
         lock(&self.objects).is_due(query, now)
     }
 
-    /// Always true, since a query of the user's class can compare `now()` with anything.
-    fn has_untracked_deadlines(&self) -> bool {
-        true
-    }
-
     fn fresh(&self) -> Machine {
         Machine { accepts_losses: self.accepts_losses, ..Machine::new(Arc::clone(&self.shared)) }
-    }
-
-    fn on_installed(&self) {
-        self.publish_objects();
-        self.shared.in_flight.on_replica_replaced();
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
@@ -372,10 +315,6 @@ impl StateMachine for Machine {
         }
         let (level, objects) = (self.level, lock(&self.objects).snapshot());
         Box::new(Snapshot { level, objects, small_chunks, state, written: None })
-    }
-
-    fn is_blocked_by_snapshots(&self) -> bool {
-        true
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
@@ -404,10 +343,6 @@ impl StateMachine for Machine {
         Ok(())
     }
 
-    fn why_unreadable(&self) -> Option<String> {
-        self.why_unreadable.clone()
-    }
-
     fn digest(&self) -> u64 {
         self.state_digest()().wrapping_add(lock(&self.objects).digest())
     }
@@ -416,13 +351,68 @@ impl StateMachine for Machine {
         Box::new(iter::once_with(self.state_digest()).chain(lock(&self.objects).deep_digest()))
     }
 
-    fn field_hashes(&mut self) -> FieldHashSteps {
+    fn scheduling(&self) -> &dyn Scheduling {
+        self
+    }
+
+    fn versioned(&self) -> Option<&dyn Versioned> {
+        Some(self)
+    }
+
+    fn versioned_mut(&mut self) -> Option<&mut dyn Versioned> {
+        Some(self)
+    }
+
+    fn hosting(&self) -> &dyn Hosting {
+        self
+    }
+}
+
+impl Scheduling for Machine {
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        let calls = Batch::decode(command)?.ok()?.calls.into_iter();
+        let methods =
+            BTreeSet::from_iter(calls.map(|call| call.method).filter(|it| **it != *REFUSED));
+        Some(Vec::from_iter(methods).join(", "))
+    }
+
+    fn is_blocked_by_snapshots(&self) -> bool {
+        true
+    }
+
+    /// Always true, since a query of the user's class can compare `now()` with anything.
+    fn has_untracked_deadlines(&self) -> bool {
+        true
+    }
+}
+
+impl Versioned for Machine {
+    fn apply_and_hash(
+        &mut self,
+        at: At,
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> Result<(), String> {
+        let Some(batch) = Batch::decode(command) else {
+            return apply_and_hash(&mut *lock(&self.objects), at, command, reply, outcome);
+        };
+        let batch = batch.map_err(|error| error.to_string())?;
+        let results = self.run(&batch, Some(at.index.0), at.time)?;
+        let place = FieldPath::ROOT.at(at.place as u64);
+        results.iter().zip(0..).for_each(|(result, call)| result.add_to(place.at(call), outcome));
+        reply.extend(pack(&results::reply(&results, self.level >= Level::FOURTEENTH)));
+        self.shared.in_flight.on_applied(batch.id, results);
+        Ok(())
+    }
+
+    fn field_hashes(&mut self) -> Option<FieldHashSteps> {
         let (known, defaults) = (Arc::clone(self.hashes.get_mut()), Arc::clone(&self.defaults));
         // A state that cannot be stored must be compared too: the next program will replay its log.
         let approximate = |_| self.bytes_from("approximate").unwrap_or_default().into();
         let state = known.get().is_none().then(|| self.encode_state().unwrap_or_else(approximate));
         let objects = lock(&self.objects).deep_digest();
-        Box::new(iter::once_with(move || {
+        Some(Box::new(iter::once_with(move || {
             let mut hashes =
                 known.get_or_init(|| hashes::of_state(&state.unwrap_or_default())).clone();
             hashes.mark_defaults(&defaults);
@@ -431,7 +421,40 @@ impl StateMachine for Machine {
                 hashes.add(place, objects.fold(0, u64::wrapping_add));
             }
             hashes
-        }))
+        })))
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        let (mut batch, Shared { runner, version, .. }) =
+            (Batch::decode(command)?.ok()?, &*self.shared);
+        let mut is_changed = false;
+        Python::attach(|py| {
+            for call in &mut batch.calls {
+                let read = runner.call_method1(py, "read", (&*call.method, &call.arguments[..]));
+                if let Some(why) = read.err().and_then(|error| unreadable(py, &error)) {
+                    let why =
+                        format!("the leader runs version {version}, and cannot read it: {why}");
+                    (*call, is_changed) =
+                        (Call { method: REFUSED.into(), arguments: why.into() }, true);
+                }
+            }
+        });
+        is_changed.then(|| batch.encode())
+    }
+
+    fn why_unreadable(&self) -> Option<String> {
+        self.why_unreadable.clone()
+    }
+
+    fn accept_differences(&mut self) {
+        self.accepts_losses = true;
+    }
+}
+
+impl Hosting for Machine {
+    fn on_installed(&self) {
+        self.publish_objects();
+        self.shared.in_flight.on_replica_replaced();
     }
 }
 

@@ -102,8 +102,9 @@ impl<W: Workload> World<W> {
         if self.heals(World::are_right)? {
             return Ok(());
         }
-        let reports =
-            |node: &Node<_>| node.server().is_some_and(|it| !it.differing_nodes().is_empty());
+        let reports = |node: &Node<_>| {
+            node.server().is_some_and(|it| !it.checks().differing_nodes().is_empty())
+        };
         if self.snapshots_installed() == installed || !self.nodes.iter().all(reports) {
             return Err("health: one node's data is wrong, and stays so".to_owned());
         }

@@ -12,7 +12,7 @@ use std::{env, fmt};
 
 use messages::field_hashes::FieldHashes;
 use messages::{Level, LogTime};
-use servers::group::apply::disk_machine::engine::{Content, Database, Engine, Source};
+use servers::group::apply::disk_machine::engine::{Content, Database, Engine, ViewWriter};
 use servers::machine::disk::{Note, SyncJob};
 use servers::machine::typed::Timer;
 use servers::machine::{Applied, Upgrade};
@@ -219,7 +219,7 @@ impl Database for Mounted {
         }))
     }
 
-    fn view(&mut self, content: Content) -> io::Result<Source> {
+    fn view(&mut self, content: Content) -> io::Result<ViewWriter> {
         let (source, place) = (self.database.view(content)?, self.place.clone());
         let memory = (content == Content::Export).then(|| self.mount.memory.encode());
         Ok(Box::new(move |out| {

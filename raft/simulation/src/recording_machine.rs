@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use messages::{Level, LogTime};
 use servers::group::apply::disk_machine::OnDisk;
+use servers::machine::hooks::{Hosting, Scheduling};
 use servers::machine::typed::Timer;
 use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use states::Time;
@@ -262,13 +263,6 @@ impl<M: StateMachine> StateMachine for Recorder<M> {
         reply[place..place + SEEN].copy_from_slice(&self.seen().encode());
     }
 
-    fn command_kind(&self, command: &[u8]) -> u64 {
-        match cost_of(command) {
-            0 => self.machine.command_kind(&command[own_start(command)..]),
-            cost => cost,
-        }
-    }
-
     fn raise_level(&mut self, level: Level) {
         self.level = level;
         self.machine.raise_level(level);
@@ -333,7 +327,7 @@ impl<M: StateMachine> StateMachine for Recorder<M> {
 
     fn digest(&self) -> u64 {
         let seen = extend_hash(self.seen().hash, &self.level.0.to_le_bytes());
-        let quick = self.machine.quick_digest().filter(|_| self.level >= Level::TENTH);
+        let quick = self.machine.hosting().quick_digest().filter(|_| self.level >= Level::TENTH);
         extend_hash(seen ^ quick.unwrap_or(0), &self.machine.digest().to_le_bytes())
     }
 
@@ -341,34 +335,57 @@ impl<M: StateMachine> StateMachine for Recorder<M> {
         self.machine.failure()
     }
 
-    fn on_disk(&mut self) -> Option<&mut dyn Any> {
-        self.machine.on_disk()
+    fn deep_digest(&mut self) -> DigestSteps {
+        Box::new(iter::once(self.seen().hash ^ self.flipped()).chain(self.machine.deep_digest()))
+    }
+
+    fn scheduling(&self) -> &dyn Scheduling {
+        self
+    }
+
+    fn hosting(&self) -> &dyn Hosting {
+        self
+    }
+
+    fn hosting_mut(&mut self) -> &mut dyn Hosting {
+        self
+    }
+}
+
+impl<M: StateMachine> Scheduling for Recorder<M> {
+    fn command_kind(&self, command: &[u8]) -> u64 {
+        match cost_of(command) {
+            0 => self.machine.scheduling().command_kind(&command[own_start(command)..]),
+            cost => cost,
+        }
     }
 
     fn is_typed(&self) -> bool {
-        self.machine.is_typed()
+        self.machine.scheduling().is_typed()
     }
 
     /// Simulated nodes state no version, and all run the same program.
     fn next_timer(&self, _: u32) -> Option<Timer> {
-        let Timer { due, command } = self.machine.next_timer(u32::MAX)?;
+        let Timer { due, command } = self.machine.scheduling().next_timer(u32::MAX)?;
         Some(Timer {
             due,
             command: command.map(|own| numbered(TIMER_COMMAND_NUMBER, 0, &own).into()),
         })
     }
+}
 
+impl<M: StateMachine> Hosting for Recorder<M> {
     fn on_installed(&self) {
-        self.machine.on_installed();
+        self.machine.hosting().on_installed();
     }
 
     fn quick_digest(&self) -> Option<u64> {
         let shown = self.flipped() * (self.flipped() % 2);
-        Some(self.machine.quick_digest().unwrap_or(self.seen().hash) ^ shown)
+        Some(self.machine.hosting().quick_digest().unwrap_or(self.seen().hash) ^ shown)
     }
 
-    fn deep_digest(&mut self) -> DigestSteps {
-        Box::new(iter::once(self.seen().hash ^ self.flipped()).chain(self.machine.deep_digest()))
+    fn on_disk(&mut self) -> Option<&mut dyn Any> {
+        self.machine.hosting_mut().on_disk()
     }
 }
 

@@ -141,7 +141,9 @@ impl Seeds {
         }
         let total = total.into_inner().expect("no panic under it");
         match workload().profile() {
-            None if workload().machine().on_disk().is_some() => self.check_batch(ON_DISK, total),
+            None if workload().machine().hosting_mut().on_disk().is_some() => {
+                self.check_batch(ON_DISK, total)
+            }
             None => self.check_coverage(total),
             Some(profile) => self.check_profile(profile, total),
         }

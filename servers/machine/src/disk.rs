@@ -47,7 +47,7 @@ pub trait DiskStateMachine: Sized + Send + 'static {
     const STABLE_DIGEST: bool = false;
 
     /// Whether this is the adapter for one of the library's typed (serde-based) state machines. See
-    /// [`StateMachine::is_typed`](crate::StateMachine::is_typed).
+    /// [`is_typed`](crate::hooks::Scheduling::is_typed).
     const IS_TYPED: bool = false;
 
     /// Called when the log reaches a new feature level, whose rules apply to all later commands.
@@ -78,7 +78,7 @@ pub trait DiskStateMachine: Sized + Send + 'static {
         reply: &mut Vec<u8>,
     ) -> io::Result<()>;
 
-    /// See [`StateMachine::apply_and_hash`](crate::StateMachine::apply_and_hash), whose result is the
+    /// See [`apply_and_hash`](crate::hooks::Versioned::apply_and_hash), whose result is the
     /// inner one.
     fn apply_and_hash(
         &mut self,
@@ -102,12 +102,12 @@ pub trait DiskStateMachine: Sized + Send + 'static {
         Ok(())
     }
 
-    /// See [`StateMachine::refuse_if_unreadable`](crate::StateMachine::refuse_if_unreadable).
+    /// See [`refuse_if_unreadable`](crate::hooks::Versioned::refuse_if_unreadable).
     fn refuse_if_unreadable(&self, _command: &[u8]) -> Option<Vec<u8>> {
         None
     }
 
-    /// See [`StateMachine::name_command`](crate::StateMachine::name_command).
+    /// See [`name_command`](crate::hooks::Scheduling::name_command).
     fn name_command(&self, _command: &[u8]) -> Option<String> {
         None
     }

@@ -7,16 +7,18 @@ pub mod defrag;
 pub mod disk;
 pub mod disposal;
 pub mod headroom;
+pub mod hooks;
 pub mod typed;
 
-use messages::field_hashes::{FieldHashes, FieldPath, hash_bytes};
 use messages::{Level, LogIndex, LogTime};
+
+use self::hooks::{Hosting, Scheduling, Versioned};
 
 /// Maximum number of commands in one log entry, and so in one client batch. [`Applied::revision`]
 /// reserves this many revision numbers for each entry.
 const MAX_COMMANDS_PER_ENTRY: u64 = 1024;
 
-/// Maximum number of commands that [`StateMachine::prefetch`] gets at once: about as many as a
+/// Maximum number of commands that [`Scheduling::prefetch`] gets at once: about as many as a
 /// processor fetches from memory at the same time.
 pub const MAX_PREFETCH: usize = 16;
 
@@ -88,16 +90,6 @@ pub trait StateMachine: Send {
     /// Ignore this if your commands never change their meaning.
     fn raise_level(&mut self, _: Level) {}
 
-    /// Called at node startup for each command in the log after the snapshot. The command is not
-    /// being applied: that only happens once a leader reports it as committed, which may be never.
-    /// Must not change replicated state.
-    fn on_recovered(&self, _command: &[u8]) {}
-
-    /// Hints which commands and queries will probably run next, at most [`MAX_PREFETCH`] of them. A
-    /// machine whose data exceeds the CPU caches can prefetch the data for all of them together, so
-    /// that it waits for memory once instead of once per command. Must not change any state.
-    fn prefetch(&self, _commands: &[&[u8]]) {}
-
     /// Advances the machine's clock to the timestamp of a committed entry. Called before the
     /// entry's commands are applied, even if it has none. Make changes that depend only on time
     /// here, such as expiring keys, and bound the work per call. The `place` of the argument is
@@ -153,12 +145,6 @@ pub trait StateMachine: Send {
     /// blocks commands, so its duration must not grow much with the size of the state.
     fn snapshot(&mut self) -> Box<dyn Chunks>;
 
-    /// Returns whether [`snapshot`](Self::snapshot) cannot avoid taking longer as the state grows. The
-    /// nodes then take turns, and each spends at most a tenth of its time on automatic snapshots.
-    fn is_blocked_by_snapshots(&self) -> bool {
-        false
-    }
-
     /// Restores the next chunk of a snapshot that this or an earlier version of the program wrote.
     /// The chunks arrive in the order in which [`Chunks`] returned them, starting on a
     /// [`fresh`](StateMachine::fresh) machine. After the last chunk the machine must be as it was
@@ -179,7 +165,7 @@ pub trait StateMachine: Send {
     /// which `DefaultHasher` does not guarantee. If so, a node whose digest differs from that of a
     /// majority stops serving. By default a mismatch only causes a warning.
     fn has_stable_digest(&self) -> bool {
-        self.quick_digest().is_some()
+        self.hosting().quick_digest().is_some()
     }
 
     /// Returns the machine's first fatal error, or `None` if it has had none. After an error the
@@ -189,46 +175,11 @@ pub trait StateMachine: Send {
         None
     }
 
-    /// Called when this machine, restored from a snapshot, becomes the node's active state machine:
-    /// at startup, or when it replaces the running one.
-    fn on_installed(&self) {}
-
-    /// Called when the node resumes a log entry or an atomic batch of reads that it had paused
-    /// partway through to do other work.
-    fn on_resumed(&self) {}
-
-    /// Returns a cheap checksum of part of the state, which nodes compare every second, or `None`
-    /// if the machine has none. For a given state and [`Level`], the value must be the same in
-    /// every version of the program.
-    fn quick_digest(&self) -> Option<u64> {
-        None
-    }
-
     /// Returns an iterator that computes a checksum of the whole current state on another thread,
     /// while further commands are applied. Like a snapshot, it must not reflect those later
     /// changes. Nodes compare the result instead of [`digest`](StateMachine::digest).
     fn deep_digest(&mut self) -> DigestSteps {
         Box::new(std::iter::once(self.digest()))
-    }
-
-    /// Returns the adapter for a disk-backed state machine, for downcasting, if this machine is or
-    /// wraps one. Returns `None` for an in-memory machine.
-    fn on_disk(&mut self) -> Option<&mut dyn std::any::Any> {
-        None
-    }
-
-    /// Returns whether this machine is the adapter for a [`typed`] state machine, whose commands
-    /// and replies are serialized Rust values. Queries to such a machine are always given a log
-    /// time, and equal replies may be encoded differently by different versions.
-    fn is_typed(&self) -> bool {
-        false
-    }
-
-    /// Returns whether replies to queries may depend on deadlines that [`is_due`](Self::is_due) does not
-    /// know. A linearizable query then gets no later time than that of an entry which it does not see.
-    /// Otherwise it could report a lease as expired while its timely renewal is being committed.
-    fn has_untracked_deadlines(&self) -> bool {
-        self.is_typed()
     }
 
     /// Returns whether the machine recurses into an application's values, so that the threads that
@@ -240,13 +191,6 @@ pub trait StateMachine: Send {
         false
     }
 
-    /// Returns the earliest scheduled timer: a command that the leader proposes once its time has
-    /// come. Returns `None` if there is no timer, or if the given application version does not know
-    /// its command.
-    fn next_timer(&self, _version: u32) -> Option<typed::Timer> {
-        None
-    }
-
     /// Tells the machine the version of the application that is in force. Called before a snapshot is
     /// restored, before the first command, and when the version rises.
     fn set_version(&mut self, _version: u32) {}
@@ -255,92 +199,36 @@ pub trait StateMachine: Send {
     /// deterministic. It is not called for a new cluster, whose state is already of its version.
     fn on_upgrade(&mut self, _: Upgrade) {}
 
-    /// Like [`apply`](Self::apply), and adds the reply to the entry's `outcome`, which the nodes
-    /// compare. By default its bytes count.
-    ///
-    /// # Errors
-    /// Says why this program cannot read the command. The node then takes the leader's state.
-    fn apply_and_hash(
-        &mut self,
-        at: Applied,
-        command: &[u8],
-        reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
-    ) -> Result<(), String> {
-        let begin = reply.len();
-        self.apply(at, command, reply);
-        outcome.add(FieldPath::ROOT.at(at.place as u64), hash_bytes(&reply[begin..]));
-        Ok(())
+    /// Returns what this machine tells its node about the cost and the timing of its commands.
+    fn scheduling(&self) -> &dyn Scheduling {
+        &()
     }
 
-    /// Like [`deep_digest`](Self::deep_digest), with a hash for each field, so that programs with
-    /// different fields can be compared. By default it is that digest, which only programs of the same
-    /// version compare, unless it is [stable](Self::has_stable_digest).
-    fn field_hashes(&mut self) -> FieldHashSteps {
-        let (steps, is_stable) = (self.deep_digest(), self.has_stable_digest());
-        Box::new(
-            std::iter::once(0).chain(steps).map(move |it| FieldHashes::of_digest(it, is_stable)),
-        )
+    /// Returns the hooks by which this machine takes part in its node's upkeep.
+    fn hosting(&self) -> &dyn Hosting {
+        &()
     }
 
-    /// Returns whether [`field_hashes`](Self::field_hashes) may be computed now, while a reply waits.
-    /// A node of the library measures that itself.
-    fn is_hashing_cheap(&mut self) -> bool {
-        false
+    /// Like [`hosting`](Self::hosting), but mutable.
+    fn hosting_mut(&mut self) -> &mut dyn Hosting {
+        Box::leak(Box::new(())) // allocates nothing
     }
 
-    /// Called at the leader for each command that another node has proposed. If this program cannot
-    /// read it, returns the command to append instead, which should only reply with an error.
-    fn refuse_if_unreadable(&self, _command: &[u8]) -> Option<Vec<u8>> {
+    /// Returns the hooks by which different versions of this machine are compared. Without them,
+    /// replies are compared as bytes, and states by their digests.
+    fn versioned(&self) -> Option<&dyn Versioned> {
         None
     }
 
-    /// Returns a number that commands of similar cost have in common, such as a hash of their name.
-    /// A node learns how long each kind takes, and admits only as many commands as it can apply soon.
-    /// This is called for every command, so it must be quick.
-    fn command_kind(&self, command: &[u8]) -> u64 {
-        self.name_command(command).map_or(0, |name| hash_bytes(name.as_bytes()))
-    }
-
-    /// Returns whether a command runs code that a client has supplied. New kinds of such commands
-    /// can arrive without end, so they wait for admission apart from other new kinds.
-    fn runs_script(&self, _command: &[u8]) -> bool {
-        false
-    }
-
-    /// Returns whether a reply says that its command was refused before it did its work. The time
-    /// of a refused script does not make its [kind](Self::command_kind) count as quick.
-    fn is_refusal(&self, _reply: &[u8]) -> bool {
-        false
-    }
-
-    /// Returns the name of a command for the server log, without its arguments.
-    fn name_command(&self, _command: &[u8]) -> Option<String> {
+    /// Like [`versioned`](Self::versioned), but mutable.
+    fn versioned_mut(&mut self) -> Option<&mut dyn Versioned> {
         None
     }
-
-    /// Explains the last error of [`restore`](Self::restore), for example by naming a field.
-    fn why_unreadable(&self) -> Option<String> {
-        None
-    }
-
-    /// Tells a new machine to drop stored data that it has no place for, instead of refusing it.
-    fn accept_differences(&mut self) {}
-
-    /// Performs one incremental step of a memory defragmentation pass.
-    fn defragment(&mut self, _: &mut defrag::Pass) {}
-
-    /// Handles a node-local request, which does not go through the log. Called between two log
-    /// entries. Must not change replicated state.
-    fn act_locally(&mut self, _request: &[u8]) {}
 }
 
 /// An incremental computation of a state checksum: the digest is the wrapping sum of all items.
 /// Each item should take about a millisecond to compute.
 pub type DigestSteps = Box<dyn Iterator<Item = u64> + Send>;
-
-/// Like [`DigestSteps`], for [`StateMachine::field_hashes`].
-pub type FieldHashSteps = Box<dyn Iterator<Item = FieldHashes> + Send>;
 
 /// The state of a machine at one moment, to be written to a file on another thread.
 pub trait Chunks: Send {

@@ -19,8 +19,8 @@ use crate::background::snapshot_pacing::{
     CheckPacer, FAR_BEHIND, ForegroundLoad, MAX_COUNTED_WAIT, Pacer,
 };
 use crate::background::tasks::{digest, perform, restore_snapshot};
-use crate::group::background::{BackgroundEvent, BackgroundTask};
 use crate::group::background::SelfCheckTask;
+use crate::group::background::{BackgroundEvent, BackgroundTask};
 use crate::group::deploys::self_check::Rebuilt;
 use crate::group::outcomes::hash_state;
 use crate::group::snapshots::ReplicatedState;

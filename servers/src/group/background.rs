@@ -7,7 +7,8 @@ use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart,
 use states::{DiskReadRange, Fetch, Log};
 
 use crate::group::outcomes::Program;
-use crate::machine::{Chunks, DigestSteps, FieldHashSteps};
+use crate::machine::hooks::FieldHashSteps;
+use crate::machine::{Chunks, DigestSteps};
 use crate::storage::scrub::Found;
 use crate::storage::snapshot_files::{
     Checkpoint, InstalledSnapshot, SnapshotResult, Stored, Whole,

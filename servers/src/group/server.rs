@@ -135,7 +135,7 @@ impl<M: StateMachine> Server<M> {
         }
         applier.set_node(replica.id, settings.incarnation);
         applier.set_program(settings.program());
-        let is_on_disk = applier.machine.on_disk().is_some();
+        let is_on_disk = applier.machine.hosting_mut().on_disk().is_some();
         let snapshots = SnapshotState::new(&settings, &replica, snapshot_size, is_on_disk);
         let (checks, health) =
             (DataChecks::new(&settings, now), HealthTables::new(&settings, &replica, now));

@@ -324,7 +324,7 @@ impl LocalSnapshots {
     ) -> Option<BackgroundTask> {
         let (newest, is_damaged) =
             (self.newest_position(), self.file_integrity == FileIntegrity::Damaged);
-        let is_on_disk = applier.machine.on_disk().is_some(); // if so, restarts replay no work
+        let is_on_disk = applier.machine.hosting_mut().on_disk().is_some(); // if so, restarts replay no work
         let worked =
             if is_on_disk || applier.apply_time_since_snapshot() < MIN_APPLY_TIME_FOR_SNAPSHOT {
                 0
@@ -337,7 +337,7 @@ impl LocalSnapshots {
             self.idle_detector.update(now, grown, self.configured_threshold) && has_leader;
         let due_after = if is_idle { self.idle_threshold_bytes() } else { self.threshold_bytes() };
         let has_turn = || {
-            !applier.machine.is_blocked_by_snapshots()
+            !applier.machine.scheduling().is_blocked_by_snapshots()
                 || applier.bytes_since_snapshot() > self.log_bytes_allowed_after_snapshot()
                 || self.turns.may_begin(now, wall, MemberRank::of(replica))
         };

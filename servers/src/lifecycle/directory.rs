@@ -117,7 +117,9 @@ pub fn supersessions(disk: &impl Disk, takeover_state: &TakeoverState) -> BTreeS
 /// it may then hold any entry.
 fn end_of_log(disk: &impl Disk) -> LogIndex {
     match storage::inspect(disk) {
-        Ok(found) if !matches!(found.verdict, storage::Verdict::Damaged(_)) => found.last().index,
+        Ok(found) if !matches!(found.verdict, storage::LogVerdict::Damaged(_)) => {
+            found.last().index
+        }
         _ => LogIndex(u64::MAX),
     }
 }
@@ -148,7 +150,7 @@ fn has_other_voters(disk: &impl Disk, identity: &Identity) -> Result<bool, OpenE
 
 fn may_have_changed_members(disk: &impl Disk) -> Result<bool, OpenError> {
     let found = storage::inspect(disk)?;
-    Ok(matches!(found.verdict, storage::Verdict::Damaged(_))
+    Ok(matches!(found.verdict, storage::LogVerdict::Damaged(_))
         || found.snapshot.as_ref().is_some_and(|meta| meta.membership.version > 0)
         || found.logged_members().is_some())
 }

@@ -21,7 +21,7 @@ use crate::storage::{Identity, OpenError};
 const INCARNATION_HEAD_START: u64 = 1024 << 32;
 
 #[expect(clippy::large_enum_variant, reason = "a round has one verdict")]
-enum Verdict {
+enum RoundVerdict {
     /// Create the directory, and perform this log action.
     Create(CreateParameters, Action),
     Wait(String),
@@ -64,7 +64,7 @@ pub(super) fn decide(
         None => decide_readmission(context, &round),
     };
     match verdict {
-        Verdict::Create(creation, log) => {
+        RoundVerdict::Create(creation, log) => {
             context.actions.push(log);
             context.record_admission(false);
             // A restore that was cancelled has left what it would have inherited.
@@ -75,8 +75,8 @@ pub(super) fn decide(
             }
             Some(context.request_directory_change_and_reinspect(Action::Create(creation)))
         }
-        Verdict::Refuse(why) => Some(context.exit(ExitReason::Refused(why))),
-        Verdict::Wait(why) => {
+        RoundVerdict::Refuse(why) => Some(context.exit(ExitReason::Refused(why))),
+        RoundVerdict::Wait(why) => {
             let why =
                 format!("{} is empty, and this node waits: {why}", context.settings.directory);
             offer(context, bootstrapper.as_deref(), why.clone());
@@ -115,7 +115,7 @@ fn bootstrap(
     context: &mut Context,
     bootstrapper: &mut Bootstrapper,
     mut round: ProbeRound,
-) -> Verdict {
+) -> RoundVerdict {
     if bootstrapper.is_restore_only() {
         for answer in round.answers() {
             if let HostAnswer::Empty(offer) = answer {
@@ -156,15 +156,17 @@ fn bootstrap(
                 && (!context.settings.kind.holds_data()
                     || bootstrapper.offer().objection.is_some()) =>
         {
-            return Verdict::Refuse(format!("{}: {why}", context.settings.directory));
+            return RoundVerdict::Refuse(format!("{}: {why}", context.settings.directory));
         }
         Step::Wait(why) if bootstrapper.offer().objection.is_some() && is_all_empty => {
-            return Verdict::Wait(format!("{why}. If all disks are lost, see docs/disasters.md"));
+            return RoundVerdict::Wait(format!(
+                "{why}. If all disks are lost, see docs/disasters.md"
+            ));
         }
-        Step::Wait(why) => return Verdict::Wait(why),
+        Step::Wait(why) => return RoundVerdict::Wait(why),
         Step::Join(cluster) if context.cluster.is_none_or(|own| own == cluster) => cluster,
         Step::Join(_) => {
-            return Verdict::Wait(
+            return RoundVerdict::Wait(
                 "it was a member of another cluster than the one that answers".to_owned(),
             );
         }
@@ -174,7 +176,7 @@ fn bootstrap(
                 "all members were empty, and have bootstrapped a cluster: this is {identity}"
             );
             let creation = CreateParameters { identity, level: Level::NEWEST, replaces: None };
-            return Verdict::Create(creation, Action::Log(Info, text));
+            return RoundVerdict::Create(creation, Action::Log(Info, text));
         }
     };
     round.cluster = Some(cluster);
@@ -182,7 +184,7 @@ fn bootstrap(
     context.was_member &=
         context.last_found_cluster.replace(cluster).is_none_or(|it| it == cluster);
     let Some(leader) = round.leader() else {
-        return Verdict::Wait(format!(
+        return RoundVerdict::Wait(format!(
             "cluster {:016x} runs, but {}",
             cluster.0,
             round.why_no_leader()
@@ -195,7 +197,7 @@ fn bootstrap(
 }
 
 /// Decides whether a node whose directory was created by `raft init` can be readmitted.
-fn decide_readmission(context: &mut Context, round: &ProbeRound) -> Verdict {
+fn decide_readmission(context: &mut Context, round: &ProbeRound) -> RoundVerdict {
     let settings = &context.settings;
     let why = match round.leader().map(|it| (it, members::named(round, it, &settings.name))) {
         Some((leader, Some(node))) => return replace(context, round, leader, node),
@@ -206,12 +208,12 @@ fn decide_readmission(context: &mut Context, round: &ProbeRound) -> Verdict {
         ),
         None if settings.others.is_empty() => {
             let missing = empty_directory_error(context);
-            return Verdict::Refuse(format!(
+            return RoundVerdict::Refuse(format!(
                 "{missing}. If others have joined it, name one with --join"
             ));
         }
         None if !context.has_timed_out_waiting_for_peers() => {
-            return Verdict::Wait(round.why_no_leader().to_owned());
+            return RoundVerdict::Wait(round.why_no_leader().to_owned());
         }
         None if let Some(denial) = round.denial() => {
             format!("the other members reject this node: {denial}")
@@ -222,25 +224,25 @@ fn decide_readmission(context: &mut Context, round: &ProbeRound) -> Verdict {
             Vec::from_iter(settings.others.iter().map(|host| &*host.address)).join(", ")
         ),
     };
-    Verdict::Refuse(format!("{} is empty, and {why}", settings.directory))
+    RoundVerdict::Refuse(format!("{} is empty, and {why}", settings.directory))
 }
 
-fn join(context: &Context, round: &ProbeRound, leader: &Report, node: NodeId) -> Verdict {
+fn join(context: &Context, round: &ProbeRound, leader: &Report, node: NodeId) -> RoundVerdict {
     if leader.level < Level::OLDEST_SERVED {
         return wait_for_upgrade(leader);
     }
     let settings = &context.settings;
     if context.was_member {
         let why = "it was removed from the cluster. Stop it for good, or restart it to join again";
-        return Verdict::Wait(why.to_owned());
+        return RoundVerdict::Wait(why.to_owned());
     }
     if settings.kind == NodeKind::Witness
         && let Some(why) = roles::refuse_witness(leader, node)
     {
-        return Verdict::Wait(why);
+        return RoundVerdict::Wait(why);
     }
     if settings.kind.holds_data() && leader.needed_capacity > settings.capacity {
-        return Verdict::Wait(format!(
+        return RoundVerdict::Wait(format!(
             "its memory allows only {} MiB of data, and the cluster holds more. Give it more memory",
             settings.capacity >> 20
         ));
@@ -251,22 +253,27 @@ fn join(context: &Context, round: &ProbeRound, leader: &Report, node: NodeId) ->
     let text =
         format!("this node is new, and is requesting to join cluster {:016x}", leader.cluster.0);
     let creation = CreateParameters { identity, level: leader.level, replaces: None };
-    Verdict::Create(creation, Action::Log(Info, text))
+    RoundVerdict::Create(creation, Action::Log(Info, text))
 }
 
 /// Decides whether this empty directory may replace the one that the member `node` has lost.
-fn replace(context: &mut Context, round: &ProbeRound, leader: &Report, node: NodeId) -> Verdict {
+fn replace(
+    context: &mut Context,
+    round: &ProbeRound,
+    leader: &Report,
+    node: NodeId,
+) -> RoundVerdict {
     if leader.level < Level::OLDEST_SERVED {
         return wait_for_upgrade(leader);
     }
     if leader.member(node).is_none() {
-        return Verdict::Wait("the leader's cluster.members omits this node".to_owned());
+        return RoundVerdict::Wait("the leader's cluster.members omits this node".to_owned());
     }
     context.was_member = true;
     let settings = &context.settings;
     let (name, directory) = (&settings.name, &settings.directory);
     if !settings.readmits {
-        return Verdict::Refuse(format!(
+        return RoundVerdict::Refuse(format!(
             "{directory} is empty though this node is a member, and cluster.readmit is off"
         ));
     }
@@ -276,21 +283,21 @@ fn replace(context: &mut Context, round: &ProbeRound, leader: &Report, node: Nod
     if (kind == NodeKind::Witness || leader.voters.contains(&node) || leader.is_changing)
         && let Some(why) = roles::refuse_change(name, kind, settings.kind)
     {
-        return Verdict::Wait(why);
+        return RoundVerdict::Wait(why);
     }
     if leader.has_heard(node, Micros(settings.election.0 * 3 / 2)) {
-        return Verdict::Wait(format!(
+        return RoundVerdict::Wait(format!(
             "until just now, another process was running as node {name}"
         ));
     }
     if context.was_recently_replaced(leader, node) {
         let why = "its directory was empty within the last hour, too. Check the disk; after an \
                    hour this node is readmitted";
-        return Verdict::Wait(why.to_owned());
+        return RoundVerdict::Wait(why.to_owned());
     }
     let identity = match members::replacement_identity(context, round, leader, node) {
         Ok(identity) => identity,
-        Err(why) => return Verdict::Wait(why.to_owned()),
+        Err(why) => return RoundVerdict::Wait(why.to_owned()),
     };
     let above = Boot(round.newest_incarnation(node).0.saturating_add(INCARNATION_HEAD_START));
     let text = format!(
@@ -298,13 +305,13 @@ fn replace(context: &mut Context, round: &ProbeRound, leader: &Report, node: Nod
         context.settings.directory
     );
     let creation = CreateParameters { identity, level: leader.level, replaces: Some(above) };
-    Verdict::Create(creation, Action::Log(Warn, text))
+    RoundVerdict::Create(creation, Action::Log(Warn, text))
 }
 
 /// This node could not serve at a lower level, and the oldest levels can neither record a new
 /// member's role nor fence a lost directory.
-fn wait_for_upgrade(leader: &Report) -> Verdict {
-    Verdict::Wait(format!(
+fn wait_for_upgrade(leader: &Report) -> RoundVerdict {
+    RoundVerdict::Wait(format!(
         "the cluster is at level {}, and this version needs level {}: run `raft upgrade`",
         leader.level,
         Level::OLDEST_SERVED

@@ -19,12 +19,12 @@ pub(super) struct HostResponseTimes(BTreeMap<String, Host>);
 struct Host {
     /// When each unanswered request was sent, by round.
     unanswered: BTreeMap<u64, Time>,
-    last: Outcome,
+    last: ProbeOutcome,
 }
 
 /// The outcome of the latest request to a host.
 #[derive(Debug)]
-enum Outcome {
+enum ProbeOutcome {
     /// No result has arrived since the first request, which was sent at this time.
     Pending(Time),
     /// The answer took this long.
@@ -35,7 +35,7 @@ enum Outcome {
 
 impl HostResponseTimes {
     pub fn on_request_sent(&mut self, now: Time, round: u64, address: &str) {
-        let new = || Host { unanswered: BTreeMap::new(), last: Outcome::Pending(now) };
+        let new = || Host { unanswered: BTreeMap::new(), last: ProbeOutcome::Pending(now) };
         let host = self.0.entry(address.to_owned()).or_insert_with(new);
         host.unanswered.retain(|_, asked| now < *asked + MAX_SLOW_HOST_WAIT);
         host.unanswered.insert(round, now);
@@ -47,15 +47,15 @@ impl HostResponseTimes {
         // Earlier requests that are still unanswered can only report an older state of the host.
         host.unanswered.retain(|other, _| *other > round);
         host.last = match answer {
-            HostAnswer::Silent(why) => Outcome::Silent(why.clone()),
-            _ => Outcome::Answered(now - asked),
+            HostAnswer::Silent(why) => ProbeOutcome::Silent(why.clone()),
+            _ => ProbeOutcome::Answered(now - asked),
         };
     }
 
     /// Returns how long a round must wait for a host, judging by its last answer.
     pub fn time_needed(&self, address: &str) -> Micros {
         match self.0.get(address).map(|host| &host.last) {
-            Some(Outcome::Answered(took)) => Micros(2 * took.0).min(MAX_SLOW_HOST_WAIT),
+            Some(ProbeOutcome::Answered(took)) => Micros(2 * took.0).min(MAX_SLOW_HOST_WAIT),
             _ => Micros(0),
         }
     }
@@ -63,7 +63,7 @@ impl HostResponseTimes {
     /// Returns why a host has not answered in time.
     pub fn why_silent(&self, address: &str) -> String {
         match self.0.get(address).map(|host| &host.last) {
-            Some(Outcome::Silent(why)) => why.clone(),
+            Some(ProbeOutcome::Silent(why)) => why.clone(),
             _ => "no answer in time".to_owned(),
         }
     }
@@ -77,13 +77,13 @@ impl HostResponseTimes {
     /// request, or no request to it has failed yet.
     pub fn may_answer_later(&self, address: &str, now: Time) -> bool {
         let may_answer =
-            |host: &Host| host.is_pending(now) || matches!(host.last, Outcome::Answered(_));
+            |host: &Host| host.is_pending(now) || matches!(host.last, ProbeOutcome::Answered(_));
         self.0.get(address).is_some_and(may_answer)
     }
 }
 
 impl Host {
     fn is_pending(&self, now: Time) -> bool {
-        matches!(self.last, Outcome::Pending(since) if now < since + MAX_SLOW_HOST_WAIT)
+        matches!(self.last, ProbeOutcome::Pending(since) if now < since + MAX_SLOW_HOST_WAIT)
     }
 }

@@ -16,7 +16,7 @@ use crate::group::snapshots::{ReplicatedState, meta_at_applied_index, restore};
 use crate::machine::StateMachine;
 use crate::storage::format::snapshot;
 use crate::storage::retention::WithRetained;
-use crate::storage::{self, Damage, Disk, Inspection, OpenError, ReadExtent, Verdict};
+use crate::storage::{self, Damage, Disk, Inspection, LogVerdict, OpenError, ReadExtent};
 
 /// The state that was rebuilt from a stopped node's directory.
 pub struct ReplayedNode<M> {
@@ -64,7 +64,7 @@ fn read_as<M: StateMachine>(
 ) -> Result<ReplayedNode<M>, OpenError> {
     let mut found = storage::inspect(disk)?;
     if let Some(until) = until {
-        let is_damaged = matches!(found.verdict, Verdict::Damaged(_));
+        let is_damaged = matches!(found.verdict, LogVerdict::Damaged(_));
         if is_damaged || found.snapshot.as_ref().is_some_and(|meta| meta.position.index > until) {
             found = storage::inspect_from(disk, ReadExtent::Index(until))?;
         }
@@ -79,12 +79,12 @@ fn read_as<M: StateMachine>(
     }
     let mut fetcher = found.fetcher();
     let Inspection { snapshot, evicted, entries, verdict, .. } = found;
-    if let (Verdict::Damaged(damage), None) = (verdict, until) {
+    if let (LogVerdict::Damaged(damage), None) = (verdict, until) {
         return Err(damage.into());
     }
     let mut state = (machine, Sessions::default());
     let log = Log::recovered_with_evicted(snapshot.as_ref(), evicted, entries);
-    let is_on_disk = state.0.on_disk().is_some();
+    let is_on_disk = state.0.hosting_mut().on_disk().is_some();
     if let Some(machine) = OnDisk::of(&mut state.0) {
         let may_rebuild = program.is_some_and(|it| it.accepts_differences);
         disk_machine::open_copy(machine, &mut state.1, disk, cluster, &log, may_rebuild)?;

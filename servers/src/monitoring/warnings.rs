@@ -27,7 +27,7 @@ use states::{Decision, Micros, Time};
 
 use self::checks::View;
 use self::follower_lag::FollowerLag;
-use self::log_suppression::Episodes;
+use self::log_suppression::WarningLog;
 pub(crate) use self::log_suppression::escape_control_characters;
 use self::network_latency::PeerRoundTrips;
 use self::sync_latency::SlowSyncs;
@@ -36,7 +36,7 @@ use crate::group::admission::Overload;
 use crate::group::api::{Status, Trouble};
 use crate::group::deploys::versions::awaited_members;
 use crate::group::health::client_access::AccessMismatch;
-use crate::group::health::verdict::{Evidence, Situation, Verdict};
+use crate::group::health::verdict::{ClusterVerdict, Evidence, Situation};
 use crate::group::integrity::digests::MachineWarnings;
 use crate::group::integrity::local_state::Dispute;
 use crate::group::integrity::local_state::Integrity;
@@ -141,10 +141,10 @@ pub struct Warnings {
     signs: ProblemSigns,
     /// Number of changes of role in each remembered poll interval.
     changes: VecDeque<usize>,
-    episodes: Episodes,
+    log: WarningLog,
     present: Arc<[Trouble]>,
     /// At a leader, the last situation and its verdict. Each turn needs one, but it rarely changes.
-    judged: Option<(Arc<Situation>, Verdict)>,
+    judged: Option<(Arc<Situation>, ClusterVerdict)>,
 }
 
 /// Decisions of the Raft core since the last poll that point to a problem.
@@ -225,7 +225,7 @@ impl Warnings {
             end: LogPosition::ZERO,
             signs: ProblemSigns::default(),
             changes: VecDeque::from([0]),
-            episodes: Episodes::default(),
+            log: WarningLog::default(),
             present: Arc::default(),
             judged: None,
         }
@@ -301,8 +301,8 @@ impl Warnings {
         };
         let findings = checks::all(&view);
         let heard = view.peers(true).map(|peer| peer.id).collect();
-        let notices = self.episodes.update(now, view.led_term(), findings);
-        self.present = self.episodes.active().into();
+        let notices = self.log.update(now, view.led_term(), findings);
+        self.present = self.log.active().into();
         status.troubles = Arc::clone(&self.present);
         (self.signs, self.heard) = (ProblemSigns::default(), heard);
         self.changes.push_back(0);

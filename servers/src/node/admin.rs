@@ -41,7 +41,7 @@ pub enum AdminRequest {
     Digests(Option<LogIndex>, Sender<Result<Option<CheckResult>, VerifyError>>),
     /// A snapshot of this cluster that is read from memory.
     Diskless(ClusterId, Sender<PinnedSnapshot>),
-    /// A request for [`StateMachine::act_locally`].
+    /// A request for [`act_locally`](crate::machine::hooks::Hosting::act_locally).
     Local(Vec<u8>, Sender<()>),
     /// A part of a snapshot's file.
     Part(PartRequest),
@@ -163,7 +163,7 @@ impl PendingAdminRequests {
             return;
         }
         for (request, to) in self.local.drain(..) {
-            server.machine_mut().act_locally(&request);
+            server.machine_mut().hosting_mut().act_locally(&request);
             send(to, ());
         }
         while Arc::weak_count(&self.backups) < diskless_backup::MAX_BACKUPS

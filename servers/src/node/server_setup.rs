@@ -84,7 +84,7 @@ fn load_machine<M: StateMachine, D: Disk>(
             reader.size()
         }
     };
-    replicated.0.on_installed();
+    replicated.0.hosting().on_installed();
     Ok(size)
 }
 
@@ -152,7 +152,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
                 items
                     .iter()
                     .filter_map(Item::command)
-                    .for_each(|each| replicated.0.on_recovered(each));
+                    .for_each(|each| replicated.0.hosting().on_recovered(each));
             }
             Ok(())
         })?;

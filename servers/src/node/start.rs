@@ -265,7 +265,7 @@ where
         .map_err(StartError::System)?;
     let _entered = runtime.enter(); // creating sockets requires a runtime
     let kind = settings.server.kind;
-    if machine.on_disk().is_some() || !kind.holds_data() {
+    if machine.hosting_mut().on_disk().is_some() || !kind.holds_data() {
         settings.log.segment = settings.log.segment.min(SHORT_SEGMENT);
     }
     settings.log.resident = settings.config.pinned_bytes / 2;
@@ -297,7 +297,8 @@ fn open<M: StateMachine>(
             .is_ok_and(|size| size >= MIN_PRELOAD_SEGMENTS * log.segment)
     };
     let newest = snapshot::all(&files).unwrap_or_default().pop();
-    let is_in_memory = machine.on_disk().is_none() && settings.server.kind.holds_data();
+    let is_in_memory =
+        machine.hosting_mut().on_disk().is_none() && settings.server.kind.holds_data();
     let Some(position) = newest.filter(|it| is_in_memory && is_large(it)) else {
         return Ok((open().map_err(StartError::Storage)?, (machine, None)));
     };

@@ -59,7 +59,7 @@ struct Candidates {
 
 impl Candidates {
     /// Returns the node's distinct addresses, in the order in which they are tried.
-    fn candidates(&self) -> Vec<&String> {
+    fn addresses_to_try(&self) -> Vec<&String> {
         let logged = self.logged.iter().map(|it| &it.peer);
         let mut all = Vec::new();
         for address in
@@ -74,7 +74,7 @@ impl Candidates {
 
     /// Returns the address to try after the present one, which may be the same.
     fn next(&self) -> Option<String> {
-        let all = self.candidates();
+        let all = self.addresses_to_try();
         let next = all.iter().position(|it| **it == self.called).map_or(0, |place| place + 1);
         all.get(next).or(all.first()).map(|it| (*it).clone())
     }

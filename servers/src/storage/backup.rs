@@ -14,7 +14,7 @@ use crc32c::crc32c;
 use messages::{ClusterId, Contact, SnapshotMeta};
 
 use crate::machine::Chunks;
-use crate::storage::files::disk::Source;
+use crate::storage::files::disk::FileSource;
 use crate::storage::format::snapshot::{self, Encoder, Reader};
 use crate::storage::{Damage, OpenError, WalError};
 

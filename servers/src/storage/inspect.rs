@@ -28,7 +28,7 @@ pub struct Inspection {
     /// The log's files, in order.
     pub segments: Vec<SegmentReport>,
     /// The result that recovery would have at the next start.
-    pub verdict: Verdict,
+    pub verdict: LogVerdict,
     /// A majority was confirmed to hold other data.
     pub is_wrong: bool,
     /// The node's data is [disputed](super::DISPUTED_DATA).
@@ -113,7 +113,7 @@ pub struct SegmentReport {
 
 /// Result of recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum LogVerdict {
     /// The log is intact.
     Whole,
     /// Recovery truncates this tail of the log. No acknowledgement or vote depends on it.
@@ -137,9 +137,9 @@ pub fn inspect_from(disk: &impl Disk, reach: ReadExtent) -> Result<Inspection, O
         recovery::examine(disk, cluster_of(disk), reach, recorded, Options::DEFAULT.resident)?;
     let is_wrong = has_wrong_data(disk)?;
     let verdict = match (&examined.damage, examined.tail_to_truncate(disk)) {
-        (Some(damage), _) => Verdict::Damaged(damage.clone()),
-        (None, Some(cut)) => Verdict::Cut(cut),
-        (None, None) => Verdict::Whole,
+        (Some(damage), _) => LogVerdict::Damaged(damage.clone()),
+        (None, Some(cut)) => LogVerdict::Cut(cut),
+        (None, None) => LogVerdict::Whole,
     };
     let mut lost_history = None;
     let examined = with_history(disk, &examined, reach, &mut lost_history).unwrap_or(examined);

@@ -53,7 +53,7 @@ pub use files::quarantine::{is_half_quarantined, quarantine};
 pub use files::unquarantine::{finish_unquarantine, unquarantine};
 pub use identity::{ExpectedOwner, Identity, Owner};
 pub use inspect::{
-    Inspection, SegmentReport, Verdict, cluster_of, inspect, inspect_from, snapshot,
+    Inspection, LogVerdict, SegmentReport, cluster_of, inspect, inspect_from, snapshot,
 };
 pub use known_incarnations::{KnownIncarnations, LastIncarnation};
 pub use recovery::ReadExtent;

@@ -9,6 +9,7 @@ use std::hash::{DefaultHasher, Hasher};
 use std::io;
 
 use messages::{Level, LogIndex, LogTime};
+use servers::machine::hooks::Hosting;
 use servers::machine::{Applied, StateMachine};
 use store::capacity::{Limits, Policy, Setting};
 use store::memory_commands::{self, Gauge};

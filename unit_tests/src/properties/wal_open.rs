@@ -5,7 +5,7 @@
 //! Opening never panics and never returns an entry that was not written. A directory that was
 //! opened once can be opened again.
 
-use servers::storage::{self, Damage, OpenError, Verdict};
+use servers::storage::{self, Damage, LogVerdict, OpenError};
 use simulation::{Fate, SimulatedDisk};
 use states::{Config, Log, Replica};
 
@@ -131,15 +131,15 @@ fn open_twice(disk: &SimulatedDisk) -> Result<storage::OpenedDirectory<Simulated
             if let (OpenError::Damaged(damage), Ok(inspection)) = (&error, inspection) {
                 let says = inspection.verdict;
                 let is_foreign = damage.what.contains("belongs to another node");
-                assert!(is_foreign || says == Verdict::Damaged(damage.clone()), "{says:?}");
+                assert!(is_foreign || says == LogVerdict::Damaged(damage.clone()), "{says:?}");
             }
             return Err(error);
         }
     };
     let verdict = inspection.expect("what opens can be inspected").verdict;
     match &opened.recovered.truncated_tail {
-        None => assert_eq!(verdict, Verdict::Whole),
-        Some(cut) => assert_eq!(verdict, Verdict::Cut(cut.clone())),
+        None => assert_eq!(verdict, LogVerdict::Whole),
+        Some(cut) => assert_eq!(verdict, LogVerdict::Cut(cut.clone())),
     }
     // The rules accept the recovered log without a panic.
     let (state, entries) = (opened.recovered.hard_state, opened.recovered.entries.clone());

@@ -7,6 +7,7 @@ use messages::Level;
 use servers::group::admission::Overload;
 use servers::group::api::{Outcome, Token};
 use servers::group::server::{Event, ServerSettings};
+use servers::machine::hooks::Scheduling;
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 use states::{Space, Time};
 use unit_tests::driver::Cluster;
@@ -30,18 +31,6 @@ impl StateMachine for Sleeper {
         reply.extend_from_slice(command);
     }
 
-    fn runs_script(&self, command: &[u8]) -> bool {
-        command.starts_with(b"eval")
-    }
-
-    fn is_refusal(&self, reply: &[u8]) -> bool {
-        reply.ends_with(b" refused")
-    }
-
-    fn name_command(&self, command: &[u8]) -> Option<String> {
-        str::from_utf8(command).unwrap().split(' ').next().map(str::to_owned)
-    }
-
     fn query(&self, _: &[u8], _: &mut Vec<u8>) {}
 
     fn fresh(&self) -> Sleeper {
@@ -58,6 +47,24 @@ impl StateMachine for Sleeper {
 
     fn digest(&self) -> u64 {
         self.0.len() as u64
+    }
+
+    fn scheduling(&self) -> &dyn Scheduling {
+        self
+    }
+}
+
+impl Scheduling for Sleeper {
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        str::from_utf8(command).unwrap().split(' ').next().map(str::to_owned)
+    }
+
+    fn runs_script(&self, command: &[u8]) -> bool {
+        command.starts_with(b"eval")
+    }
+
+    fn is_refusal(&self, reply: &[u8]) -> bool {
+        reply.ends_with(b" refused")
     }
 }
 

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use messages::{
     Content, Forward, ForwardOutcome, ForwardReply, LogIndex, LogTime, Operation, Term,
 };
-use servers::group::health::verdict::{Situation, Verdict};
+use servers::group::health::verdict::{ClusterVerdict, Situation};
+use servers::machine::hooks::Hosting;
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 use unit_tests::driver::Cluster;
 
@@ -73,17 +74,23 @@ impl StateMachine for History {
         Ok(())
     }
 
-    fn on_installed(&self) {
-        self.is_installed.set(true);
-    }
-
     fn digest(&self) -> u64 {
         self.commands.len() as u64
+    }
+
+    fn hosting(&self) -> &dyn Hosting {
+        self
+    }
+}
+
+impl Hosting for History {
+    fn on_installed(&self) {
+        self.is_installed.set(true);
     }
 }
 
 /// Returns the verdict of a leader, without what its warnings would add over time.
-pub fn verdict_of(bench: &Bench, leader: u64) -> Verdict {
+pub fn verdict_of(bench: &Bench, leader: u64) -> ClusterVerdict {
     let server = bench.server(leader);
     Situation::of(&server.status(), server.evidence()).expect("a leader").verdict()
 }

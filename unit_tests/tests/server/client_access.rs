@@ -8,7 +8,7 @@ use servers::group::health::client_access::AccessMismatch::{
     self, ExtraPassword, MissingPassword, NoPassword, OtherPassword, Protected,
 };
 use servers::group::health::client_access::DefaultUser;
-use servers::group::health::verdict::{Evidence, Situation, Verdict};
+use servers::group::health::verdict::{ClusterVerdict, Evidence, Situation};
 
 use crate::bench::{Bench, verdict_of};
 
@@ -38,7 +38,7 @@ fn blamed(user: &DefaultUser, voters: &[ClientAccess]) -> Vec<(u64, AccessMismat
 }
 
 /// Judges healthy data voters. A witness completes an even number of them.
-fn verdict(user: &DefaultUser, voters: &[ClientAccess]) -> Verdict {
+fn verdict(user: &DefaultUser, voters: &[ClientAccess]) -> ClusterVerdict {
     let all = (1..=voters.len() as u64 | 1).map(NodeId);
     let evidence = Evidence {
         witnesses: all.clone().skip(voters.len()).collect(),

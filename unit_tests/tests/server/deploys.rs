@@ -19,7 +19,8 @@ use servers::group::admin::requests::Order;
 use servers::group::api::{Outcome, Token};
 use servers::group::requests::pending::{Grouping, Placement};
 use servers::group::server::{Event, ServerSettings};
-use servers::machine::StateMachine;
+use servers::machine::hooks::Versioned;
+use states::Micros;
 use unit_tests::driver::Cluster;
 
 use self::ledger::{Edit, INSTALLED, Ledger, REFUSED, Release};
@@ -299,6 +300,32 @@ fn a_leader_with_corrupt_memory_is_repaired_instead_of_its_followers() {
     deploy.cluster.run_for(3_000);
     assert!(deploy.all_serve());
     assert_eq!(deploy.served[..], [1, 2, 2, 2]);
+}
+
+#[test]
+fn corrupt_memory_in_an_idle_cluster_is_repaired_beside_a_witness() {
+    for (corrupt, is_cheap, has_learner) in
+        (0..8).map(|case| (1 + case % 2, case & 2 > 0, case & 4 > 0))
+    {
+        let release = Release { edit: Edit::None, version: 1, is_cheap };
+        let mut deploy = Deploy::new(release, 3 + u64::from(has_learner), true);
+        for id in (1..=deploy.size).rev() {
+            deploy.cluster.node(id).setup.settings.verify_every = Micros(1_000_000);
+            deploy.cluster.restart(id);
+        }
+        deploy.run_for(5_000);
+        if has_learner {
+            deploy.change_members(4); // it holds data, but cannot help to outvote anybody
+        }
+        deploy.write(1);
+        deploy.run_for(3_000);
+        deploy.cluster.machine(corrupt).rows.borrow_mut()[1] ^= 1;
+        deploy.cluster.run_for(10_000);
+        for &id in &deploy.data_nodes {
+            let rows = deploy.cluster.machine(id).rows.borrow();
+            assert_eq!(*rows, [1, 2], "node {id}, after a flip at {corrupt}: {:?}", deploy.history);
+        }
+    }
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use messages::health::{HealthReport, StateDigest};
 use messages::{LogIndex, Membership, NodeId, Term};
 use servers::group::integrity::digests::{Digests, QUICK_CHECK_INTERVAL, WithoutMajority};
-use servers::group::integrity::local_state::OwnHealth;
 use servers::group::integrity::local_state::Integrity;
+use servers::group::integrity::local_state::OwnHealth;
 use states::{Micros, Time};
 
 const INTERVAL: u64 = 600;

@@ -5,8 +5,8 @@ use servers::group::integrity::local_state::HealthEvent::{
     Agreed, Contradicted, Disputed, Diverged, FirstSegment, Outvoted, QuarantineCalledOff,
     Unopposed,
 };
-use servers::group::integrity::local_state::{Dispute, HealthAction, HealthEvent, OwnHealth};
 use servers::group::integrity::local_state::Integrity;
+use servers::group::integrity::local_state::{Dispute, HealthAction, HealthEvent, OwnHealth};
 use servers::storage::Damage;
 
 fn damaged() -> HealthEvent {

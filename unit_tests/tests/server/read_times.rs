@@ -2,6 +2,7 @@
 
 use messages::{Content, LogTime, Message};
 use servers::group::api::{Outcome, Token};
+use servers::machine::hooks::Scheduling;
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 use unit_tests::driver::Cluster;
 
@@ -24,10 +25,6 @@ impl StateMachine for Clock {
         reply.extend(now.0.to_be_bytes());
     }
 
-    fn has_untracked_deadlines(&self) -> bool {
-        true
-    }
-
     fn digest(&self) -> u64 {
         0
     }
@@ -42,6 +39,16 @@ impl StateMachine for Clock {
 
     fn restore(&mut self, _: &[u8]) -> Result<(), Unreadable> {
         Ok(())
+    }
+
+    fn scheduling(&self) -> &dyn Scheduling {
+        self
+    }
+}
+
+impl Scheduling for Clock {
+    fn has_untracked_deadlines(&self) -> bool {
+        true
     }
 }
 

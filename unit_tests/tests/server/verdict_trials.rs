@@ -15,7 +15,7 @@ use rand::seq::IndexedRandom;
 use servers::group::admin::requests::Order;
 use servers::group::api::Outcome;
 use servers::group::background::BackgroundEvent;
-use servers::group::health::verdict::{Evidence, Situation, Verdict};
+use servers::group::health::verdict::{ClusterVerdict, Evidence, Situation};
 use servers::group::server::Event;
 use servers::monitoring::warnings::{PollInputs, Warnings};
 use servers::peers::registry::PeerRegistry;
@@ -223,7 +223,7 @@ impl Case {
     }
 
     /// Returns a claim of the verdict that does not hold.
-    fn false_claim(&self, verdict: &Verdict, present: &Present) -> Option<String> {
+    fn false_claim(&self, verdict: &ClusterVerdict, present: &Present) -> Option<String> {
         if verdict.obstacle.is_none() && verdict.copies > present.copies {
             return Some(format!("a write gets {} copies", present.copies));
         }
@@ -242,7 +242,7 @@ impl Case {
     }
 
     /// Returns whether the cluster survives a failure that the verdict does not allow.
-    fn survives_more(&self, verdict: &Verdict, doubted: &[u64]) -> bool {
+    fn survives_more(&self, verdict: &ClusterVerdict, doubted: &[u64]) -> bool {
         let is_essential = |node: &u64| !verdict.dispensable.contains(&NodeId(*node));
         let survives = |nodes: Vec<u64>| self.survives(&nodes, doubted);
         verdict.obstacle.is_none()
@@ -274,7 +274,7 @@ impl Present {
         Present { reads, writes, copies: bench.running().into_iter().filter(keeps).count() }
     }
 
-    fn exceeds(&self, verdict: &Verdict) -> bool {
+    fn exceeds(&self, verdict: &ClusterVerdict) -> bool {
         (self.reads && !verdict.serves_reads) || (self.writes && verdict.obstacle.is_some())
     }
 }

@@ -4,7 +4,7 @@
 use messages::{Content, Membership, NodeId};
 use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::health::client_access::AccessMismatch;
-use servers::group::health::verdict::{Evidence, Obstacle, Situation, Verdict};
+use servers::group::health::verdict::{ClusterVerdict, Evidence, Obstacle, Situation};
 use servers::group::server::Event;
 use states::{Micros, Space};
 
@@ -17,7 +17,7 @@ fn ids<const N: usize>(numbers: [u64; N]) -> Vec<NodeId> {
     numbers.map(NodeId).into()
 }
 
-fn verdict(bench: &Bench) -> Verdict {
+fn verdict(bench: &Bench) -> ClusterVerdict {
     verdict_of(bench, 1)
 }
 
@@ -44,7 +44,7 @@ fn change_voters(bench: &mut Bench, voters: &[u64]) -> Result<AdminSuccess, Admi
 fn a_healthy_cluster_can_lose_any_node() {
     let mut bench = Bench::newest(3);
     bench.run_for(REPORTED);
-    let expected = Verdict {
+    let expected = ClusterVerdict {
         obstacle: None,
         serves_reads: true,
         survives: 1,
@@ -74,7 +74,7 @@ fn a_cut_between_the_followers_makes_the_leader_essential() {
     bench.run_for(1_000);
     bench.cut(2, 3);
     bench.run_for(REPORTED);
-    let Verdict { survives, dispensable, broken_links, .. } = verdict(&bench);
+    let ClusterVerdict { survives, dispensable, broken_links, .. } = verdict(&bench);
     assert_eq!((survives, dispensable), (0, ids([2, 3])));
     assert_eq!(broken_links, [(NodeId(2), NodeId(3))]);
     assert_eq!(change_voters(&mut bench, &[2, 3]), Err(AdminError::Lags(NodeId(3))));
@@ -114,7 +114,7 @@ fn full_disks_refuse_writes_but_neither_reads_nor_the_removal_of_a_dead_node() {
     bench.run_for(1_000);
     bench.stop(3);
     bench.run_for(REPORTED);
-    let Verdict { obstacle, serves_reads, copies, .. } = verdict(&bench);
+    let ClusterVerdict { obstacle, serves_reads, copies, .. } = verdict(&bench);
     assert_eq!((obstacle, serves_reads, copies), (Some(Obstacle::FullDisks), true, 0));
     assert!(change_voters(&mut bench, &[1, 2]).is_ok());
 }
@@ -161,7 +161,7 @@ fn a_joint_configuration_needs_both_majorities() {
 fn full_memory_leaves_reads_and_the_fault_tolerance_alone() {
     let mut situation = situation(3, &[]);
     situation.evidence.obstacle = Some(Obstacle::FullMemory);
-    let Verdict { obstacle, serves_reads, survives, .. } = situation.verdict();
+    let ClusterVerdict { obstacle, serves_reads, survives, .. } = situation.verdict();
     assert_eq!((obstacle, serves_reads, survives), (Some(Obstacle::FullMemory), true, 1));
 }
 

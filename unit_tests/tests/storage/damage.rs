@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use messages::{ClusterId, NodeId};
-use servers::storage::{self, Damage, Disk, OpenError, Owner, Verdict, Wal};
+use servers::storage::{self, Damage, Disk, LogVerdict, OpenError, Owner, Wal};
 use simulation::{Fate, SimulatedDisk};
 
 use crate::log::{Fixture, Random, TINY, flight_within_a_segment};
@@ -28,7 +28,7 @@ fn proven_log() -> Fixture {
 /// excludes the marker at the end, 72 bytes long, which nothing proves.
 fn proven_ranges(disk: &SimulatedDisk) -> BTreeMap<String, usize> {
     let report = storage::inspect(disk).expect("a log");
-    assert_eq!(report.verdict, Verdict::Whole);
+    assert_eq!(report.verdict, LogVerdict::Whole);
     let last = report.segments.len() - 1;
     let segments = report.segments.iter().enumerate();
     let used = |used: u64, place: usize| used as usize - if place == last { 72 } else { 0 };

@@ -20,8 +20,8 @@ use proptest::prelude::*;
 use servers::lifecycle::creation::{create, demo_identity};
 use servers::storage::files::disk::InitialContent;
 use servers::storage::{
-    self, DirectoryDisk, Disk, ExpectedOwner, GroupCommit, Job, OpenError, Options, Owner, Verdict,
-    Wal, Writer, WriterResults,
+    self, DirectoryDisk, Disk, ExpectedOwner, GroupCommit, Job, LogVerdict, OpenError, Options,
+    Owner, Wal, Writer, WriterResults,
 };
 use servers::transport::Lane;
 use simulation::{Fate, SimulatedDisk};
@@ -593,7 +593,7 @@ fn inspecting_changes_nothing_and_tells_what_is_there() {
         HardState { term: Term(3), voted_for: Some(NodeId(10)), ..HardState::NEW }
     );
     assert_eq!(seen.entries.len(), 30);
-    assert_eq!(seen.verdict, Verdict::Whole);
+    assert_eq!(seen.verdict, LogVerdict::Whole);
     assert_eq!(seen.segments.len(), before.len() - 2); // without the lock and the superblock
     assert!(seen.segments[0].file.starts_with(path.to_str().unwrap()));
     assert_eq!(seen.segments[0].base, 0);
@@ -605,7 +605,7 @@ fn inspecting_changes_nothing_and_tells_what_is_there() {
     fs::write(&seen.segments[1].file, bytes).unwrap();
     let before = snapshot();
     let seen = storage::inspect(&DirectoryDisk::open_read_only(&path).unwrap()).unwrap();
-    let Verdict::Damaged(damage) = &seen.verdict else { panic!("{:?}", seen.verdict) };
+    let LogVerdict::Damaged(damage) = &seen.verdict else { panic!("{:?}", seen.verdict) };
     assert!(damage.file.contains("0000000002-"), "{damage}");
     assert!(damage.offset >= 512 && damage.offset <= 700, "{damage}");
     assert!(!seen.entries.is_empty() && seen.entries.len() < 30);

@@ -9,8 +9,8 @@ use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::lifecycle::creation::create;
 use servers::storage::scrub::Found;
 use servers::storage::{
-    self, Damage, DirectoryDisk, Disk, GroupCommit, Identity, Job, OpenError, OpenedDirectory,
-    Options, Verdict, Wal, Writer,
+    self, Damage, DirectoryDisk, Disk, GroupCommit, Identity, Job, LogVerdict, OpenError,
+    OpenedDirectory, Options, Wal, Writer,
 };
 use simulation::{Fate, SimulatedDisk};
 use unit_tests::snapshot_files::{OWNER, TINY, at, entries, keep, meta, name, take};
@@ -47,7 +47,7 @@ fn assert_lost_tail_is_damage(disk: &SimulatedDisk) {
     missing.remove(&last).unwrap();
     for disk in [zeroed, garbled, missing] {
         let before = disk.contents();
-        assert!(matches!(storage::inspect(&disk).unwrap().verdict, Verdict::Damaged(_)));
+        assert!(matches!(storage::inspect(&disk).unwrap().verdict, LogVerdict::Damaged(_)));
         assert!(matches!(open(disk.clone()), Err(OpenError::Damaged(_))));
         assert_eq!(disk.contents(), before);
     }
@@ -92,7 +92,7 @@ fn the_entries_before_an_unreadable_sector_can_be_recovered() {
     wal.sync().unwrap();
     disk.break_sector(&storage::inspect(&disk).unwrap().segments[0].file, 9);
     let found = storage::inspect(&disk).unwrap();
-    assert!(matches!(found.verdict, Verdict::Damaged(Damage { offset: 4096, .. })));
+    assert!(matches!(found.verdict, LogVerdict::Damaged(Damage { offset: 4096, .. })));
     assert!((1..100).contains(&found.entries.len()));
 }
 

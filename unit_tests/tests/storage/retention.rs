@@ -3,7 +3,7 @@
 use messages::LogIndex;
 use servers::storage::retention::{DiskUsage, Policy, RetentionInputs};
 use servers::storage::snapshot_files::{SnapshotFiles, Whole};
-use servers::storage::{self, Disk, OpenError, Options, ReadExtent, Verdict, Wal};
+use servers::storage::{self, Disk, LogVerdict, OpenError, Options, ReadExtent, Wal};
 use simulation::SimulatedDisk;
 use states::{Micros, Time};
 use unit_tests::snapshot_files::{Directory, OWNER, TINY, at, meta, take};
@@ -59,7 +59,7 @@ impl Node {
             indexes.push(entry.position.index.0);
             Ok(())
         });
-        assert!(visited.is_ok() && found.verdict == Verdict::Whole);
+        assert!(visited.is_ok() && found.verdict == LogVerdict::Whole);
         assert_eq!(indexes, Vec::from_iter(base + 1..=self.last));
         base
     }

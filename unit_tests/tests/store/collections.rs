@@ -7,6 +7,7 @@ use std::ops::Range;
 use messages::Level;
 use redis_server::parser::{Parser, Progress};
 use servers::machine::StateMachine;
+use servers::machine::hooks::Scheduling;
 use store::{Store, arguments};
 
 use crate::keyspace::{at, is_reply, request, restored, run, upgraded, upgraded_to};

@@ -1,6 +1,7 @@
 //! Requests are of one kind if they are likely to cost the same.
 
 use messages::{Level, LogIndex, LogTime};
+use servers::machine::hooks::Scheduling;
 use servers::machine::{Applied, StateMachine};
 use store::scope::Scope;
 use store::{Store, arguments, transactions};

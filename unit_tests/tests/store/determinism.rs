@@ -7,6 +7,7 @@ use messages::{Level, NodeId};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use servers::machine::StateMachine;
+use servers::machine::hooks::Hosting;
 use states::random::SplitMix64;
 use store::capacity::{Policy, Setting};
 use store::event_commands::NotificationSettings;

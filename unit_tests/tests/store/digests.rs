@@ -1,6 +1,7 @@
 //! The digests by which running nodes compare their stores.
 
 use messages::{Level, LogIndex, LogTime};
+use servers::machine::hooks::Hosting;
 use servers::machine::{Applied, StateMachine};
 use store::{Store, arguments};
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use servers::machine::StateMachine;
+use servers::machine::hooks::Hosting;
 use store::export::{self, CloseReason, ReplicaOptions, ReplicaOutput, Target, Unsupported};
 use store::rows;
 

@@ -1,6 +1,7 @@
 //! The feed of changes as replicated state.
 
 use servers::machine::StateMachine;
+use servers::machine::hooks::Hosting;
 use store::event_commands::NotificationSettings;
 use store::events::keys::Classes;
 

@@ -4,6 +4,7 @@
 use messages::{Level, LogTime};
 use redis_server::replies::{bulk_content, split_array};
 use servers::machine::StateMachine;
+use servers::machine::hooks::Hosting;
 use store::{Store, arguments, transactions};
 
 use crate::keyspace::{at, upgraded_to};

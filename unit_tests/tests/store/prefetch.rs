@@ -1,4 +1,4 @@
-//! What `StateMachine::prefetch` promises: a machine is told of commands and queries before they
+//! What `Scheduling::prefetch` promises: a machine is told of commands and queries before they
 //! run, at most `MAX_PREFETCH` at once, and the store is not changed by that.
 
 use std::cell::{Cell, RefCell};
@@ -9,6 +9,7 @@ use servers::group::api::Token;
 use servers::group::apply::applier::{Applier, ReadTime};
 use servers::group::apply::sessions::Sessions;
 use servers::group::requests::pending::{Request, Requester, Requests};
+use servers::machine::hooks::Scheduling;
 use servers::machine::{Applied, Chunks, MAX_PREFETCH, StateMachine, Unreadable, one_chunk};
 use states::{Log, Time};
 use store::table::Table;
@@ -24,11 +25,6 @@ struct Told {
 impl StateMachine for Told {
     fn apply(&mut self, _: Applied, command: &[u8], _: &mut Vec<u8>) {
         self.query(command, &mut Vec::new());
-    }
-
-    fn prefetch(&self, commands: &[&[u8]]) {
-        assert!(commands.len() <= MAX_PREFETCH);
-        self.told.borrow_mut().extend(commands.iter().map(|command| command.to_vec()));
     }
 
     fn query(&self, query: &[u8], _: &mut Vec<u8>) {
@@ -50,6 +46,17 @@ impl StateMachine for Told {
 
     fn digest(&self) -> u64 {
         0
+    }
+
+    fn scheduling(&self) -> &dyn Scheduling {
+        self
+    }
+}
+
+impl Scheduling for Told {
+    fn prefetch(&self, commands: &[&[u8]]) {
+        assert!(commands.len() <= MAX_PREFETCH);
+        self.told.borrow_mut().extend(commands.iter().map(|command| command.to_vec()));
     }
 }
 

@@ -7,7 +7,7 @@ use messages::{
     ClusterId, Contact, Learner, LogPosition, MemberRoles, Membership, NodeId, NodeKind, Sites,
     Supersession,
 };
-use servers::lifecycle::takeover::command::{Host, Role, Source};
+use servers::lifecycle::takeover::command::{HeldState, Host, Role};
 use servers::lifecycle::takeover::{Move, Plan, Receiver, TakeoverState};
 
 pub(super) const NAMES: [&str; 4] = ["a", "d", "e", "f"];
@@ -72,17 +72,17 @@ impl Files {
     }
 
     /// Returns these files as the state that a command sends. Its hash ends with the writes.
-    pub fn as_source(&self) -> Source {
+    pub fn as_source(&self) -> HeldState {
         let (members, roles) = self.meta();
         let position = self.last.index.0.wrapping_mul(31).wrapping_add(self.last.term.0);
-        Source {
+        HeldState {
             state: position << Bits::BITS | u64::from(self.writes),
             cluster: self.cluster,
             last: self.last,
             sites: roles.hosts_by_site(&members),
             inherited: roles.supersessions(self.cluster),
             supersedes: roles.superseded,
-            ..Source::default()
+            ..HeldState::default()
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use servers::lifecycle::takeover::Request;
-use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Source, Step};
+use servers::lifecycle::takeover::command::{Command, Goal, HeldState, Host, Role, Step};
 
 use super::node::{Bits, HOSTS, NAMES, bits, has, place};
 use super::world::World;
@@ -75,7 +75,7 @@ impl World {
                 Step::Read(names) => {
                     let files = self.files(place(&names[0]));
                     let read_at = Some((files.cluster, files.last));
-                    operator.command.set_source(Source { read_at, ..files.as_source() });
+                    operator.command.set_source(HeldState { read_at, ..files.as_source() });
                     true
                 }
                 Step::Upload(plan, names) => {

@@ -2,14 +2,14 @@
 
 use anyhow::{Result, ensure};
 
-use crate::random_operator::commands::Outcome;
+use crate::random_operator::commands::CommandOutcome;
 use crate::random_operator::deployment::{Deployment, Host, HostId, Role, Standing};
 
 const TEMPORARY_PASSWORD: &str = "only for this command";
 
 /// Returns the option with which a recovery goes on, if it has stopped because of the archive. That
 /// may have a write that was under way when the disks were lost.
-pub(super) fn until_to_ignore_archive(outcome: &Outcome) -> Option<String> {
+pub(super) fn until_to_ignore_archive(outcome: &CommandOutcome) -> Option<String> {
     let is_refused = !outcome.is_success() && outcome.text.contains("the archive ");
     let entry = outcome.word_after("add --until ").filter(|_| is_refused)?;
     Some(format!(" --until {entry}"))
@@ -76,7 +76,11 @@ impl Deployment<'_> {
     /// Like [`persist`](Self::persist), but also follows the advice of two refusals that the history
     /// explains. A removed host is demanded as long as this host's node lists it. In an open
     /// cluster, a node that was readmitted after a lost disk cannot know that there are no users.
-    pub(super) fn persist_with_advice(&mut self, host: HostId, line: &str) -> Result<Outcome> {
+    pub(super) fn persist_with_advice(
+        &mut self,
+        host: HostId,
+        line: &str,
+    ) -> Result<CommandOutcome> {
         let (mut line, mut protected) = (line.to_owned(), Vec::new());
         let outcome = loop {
             let outcome = self.repeat_while(host, &line, |this, outcome| {
@@ -110,14 +114,14 @@ impl Deployment<'_> {
     }
 
     /// Returns the former member that a refusal asks for, if the node of `host` still lists it.
-    fn removed_host_in(&self, outcome: &Outcome, host: HostId) -> Option<HostId> {
+    fn removed_host_in(&self, outcome: &CommandOutcome, host: HostId) -> Option<HostId> {
         let name = outcome.word_after("keep it off, and add --without ")?;
         let mut listed = self[host].list_in_use.iter().copied();
         listed.find(|it| self[*it].standing == Standing::Retired && self.name(*it) == name)
     }
 
     /// Returns the member of an open cluster that has refused a command for want of a login.
-    fn node_without_login_in(&self, outcome: &Outcome) -> Option<HostId> {
+    fn node_without_login_in(&self, outcome: &CommandOutcome) -> Option<HostId> {
         let is_refused = self.credentials.secret.is_none()
             && outcome.text.contains("restart it with RAFT_CLIENT_PASSWORD");
         let name = outcome.word_after("--without ").filter(|_| is_refused)?;
@@ -136,7 +140,7 @@ impl Deployment<'_> {
     }
 
     /// Gives each data node the role that the command's plan has shown.
-    fn adopt_announced_roles(&mut self, outcome: &Outcome) -> Result<()> {
+    fn adopt_announced_roles(&mut self, outcome: &CommandOutcome) -> Result<()> {
         let line = outcome.text.lines().find_map(|line| line.split_once("has the voters:"));
         let (_, roles) = line.ok_or_else(|| outcome.error("does not say who will vote"))?;
         let voters = self.names_in(roles.split(';').next().unwrap_or(roles));

@@ -5,7 +5,7 @@ use rand::seq::IndexedRandom;
 
 use super::Backup;
 use super::disasters::until_to_ignore_archive;
-use crate::random_operator::commands::Outcome;
+use crate::random_operator::commands::CommandOutcome;
 use crate::random_operator::deployment::{Deployment, Host, HostId, Role, Standing};
 
 /// Returns whether each listed host votes after a restore. `listed` has their names and
@@ -187,7 +187,11 @@ impl Deployment<'_> {
     }
 
     /// Stops, restores and starts each host, in any order. Returns what the commands have printed.
-    fn restore_each_host(&mut self, backup: &Backup, supersedes: bool) -> Result<Vec<Outcome>> {
+    fn restore_each_host(
+        &mut self,
+        backup: &Backup,
+        supersedes: bool,
+    ) -> Result<Vec<CommandOutcome>> {
         self.expects_outage = true;
         self.slow_down();
         self.predict_roles(backup);
@@ -224,7 +228,7 @@ impl Deployment<'_> {
         backup: &Backup,
         source: &mut String,
         options: &str,
-    ) -> Result<Outcome> {
+    ) -> Result<CommandOutcome> {
         let mut outcome = self.persist_with_advice(host, &format!("restore {source}{options}"))?;
         if outcome.text.contains("name one of") {
             let named = outcome.text.split([' ', ',']).find(|word| word.ends_with(&backup.cluster));
@@ -252,14 +256,18 @@ impl Deployment<'_> {
     }
 
     /// Checks the restored cluster, and does what the manual asks for after a restore.
-    pub(super) fn finish_restore(&mut self, backup: &Backup, printed: &[Outcome]) -> Result<()> {
+    pub(super) fn finish_restore(
+        &mut self,
+        backup: &Backup,
+        printed: &[CommandOutcome],
+    ) -> Result<()> {
         printed.iter().try_for_each(|outcome| self.check_announced_roles(outcome))?;
         self.resume_from(backup)?;
         self.pin_new_id(self.members())
     }
 
     /// Checks a line such as `c, d will vote, as in the source; a, b will be standbys`.
-    fn check_announced_roles(&self, outcome: &Outcome) -> Result<()> {
+    fn check_announced_roles(&self, outcome: &CommandOutcome) -> Result<()> {
         let claims = outcome.text.split(['\n', ';']).filter_map(|part| part.split_once(" will "));
         for (hosts, claim) in claims {
             let names = self.names_in(hosts);

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use crate::random_operator::commands::Outcome;
+use crate::random_operator::commands::CommandOutcome;
 use crate::random_operator::deployment::{Deployment, Host, HostId, Role, Standing};
 
 impl Deployment<'_> {
@@ -78,7 +78,7 @@ impl Deployment<'_> {
         let host = self.choose(with_data.clone())?;
         let mut line = format!("takeover --force --yes{}", self.flags_without(&without));
         self.maybe_interrupt(host, &line, &with_data)?;
-        let is_early = |_: &mut Self, outcome: &Outcome| {
+        let is_early = |_: &mut Self, outcome: &CommandOutcome| {
             !outcome.text.contains("empty") || !outcome.text.contains("--without")
         };
         let mut outcome = self.repeat_while(host, &line, is_early)?;
@@ -112,7 +112,7 @@ impl Deployment<'_> {
     }
 
     /// Fails if a command keeps asking for a node that runs, or that is no member.
-    pub(super) fn check_advice(&self, outcome: Outcome) -> Result<Outcome> {
+    pub(super) fn check_advice(&self, outcome: CommandOutcome) -> Result<CommandOutcome> {
         if let Some(name) = outcome.word_after("--without ").filter(|_| !outcome.is_success()) {
             let named = self.members_where(|host| host.node.name == name);
             ensure!(!named.is_empty(), outcome.error("asks for a node that is no member"));
@@ -175,11 +175,11 @@ impl Deployment<'_> {
 
     /// Runs `raft takeover --rejoin`. Nodes that were not restarted may still list a host that is gone
     /// for good, which the operator then leaves out as the command advises.
-    fn rejoin(&mut self) -> Result<Outcome> {
+    fn rejoin(&mut self) -> Result<CommandOutcome> {
         let (host, mut line) = (self.any_host()?, "takeover --rejoin --yes".to_owned());
         self.maybe_interrupt(host, &line, &self.members_where(Host::is_up))?;
         let members = self.names(&self.members());
-        let gone = |outcome: &Outcome| {
+        let gone = |outcome: &CommandOutcome| {
             let name = outcome.word_after("--without ").filter(|_| !outcome.is_success());
             name.map(str::to_owned).filter(|name| !members.contains(name))
         };

@@ -36,7 +36,10 @@ pub fn users(path: &Path) -> Option<(ClusterId, Users)> {
     }
     drop(found.visit::<OpenError>(&disk, |entry, _| {
         if let Payload::Batch(items) = &entry.payload {
-            items.iter().filter_map(Item::command).for_each(|it| state.0.on_recovered(it));
+            items
+                .iter()
+                .filter_map(Item::command)
+                .for_each(|it| state.0.hosting().on_recovered(it));
         }
         Ok(())
     }));

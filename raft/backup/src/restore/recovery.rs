@@ -11,7 +11,7 @@ use console::progress::Progress;
 use messages::{ClusterId, LogPosition, NodeKind};
 use servers::lifecycle::offline_replay::{self, ReplayedNode};
 use servers::storage::application::Application;
-use servers::storage::{self, Damage, DirectoryDisk, OpenError, ReadExtent, Verdict};
+use servers::storage::{self, Damage, DirectoryDisk, LogVerdict, OpenError, ReadExtent};
 use states::WallTime;
 use store::Store;
 
@@ -219,8 +219,8 @@ fn inspect_directory(
         (superblock, _) => (superblock?.identity.cluster, None),
     };
     let damage = match found.verdict {
-        Verdict::Damaged(damage) => Some(damage),
-        Verdict::Whole | Verdict::Cut(_) => lost_superblock,
+        LogVerdict::Damaged(damage) => Some(damage),
+        LogVerdict::Whole | LogVerdict::Cut(_) => lost_superblock,
     };
     Ok(SurvivingNode {
         directory,

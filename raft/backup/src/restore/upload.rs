@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::Path;
 
 use console::exit::{self, Failure};
-use servers::lifecycle::takeover::command::Source;
+use servers::lifecycle::takeover::command::HeldState;
 use servers::storage::identity::hash;
 
 use super::destination;
@@ -15,13 +15,13 @@ use crate::storage::temporary::temporary;
 
 /// Writes the content to a temporary file. Returns the file, and the metadata that the takeover
 /// logic needs.
-pub fn prepare(mut content: Content) -> Result<(File, Source), Failure> {
+pub fn prepare(mut content: Content) -> Result<(File, HeldState), Failure> {
     let file = temporary()?;
     let size = destination::write(&mut content, &file, false).map_err(|error| {
         let text = format!("cannot write the data to a file in $TMPDIR: {error}");
         with_unchanged_note(Failure::new(exit::STORAGE, text))
     })?;
-    let source = Source {
+    let source = HeldState {
         state: state_hash(&content),
         size,
         needed_capacity: content.needed_capacity(),

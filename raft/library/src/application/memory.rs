@@ -7,8 +7,9 @@ use std::{iter, mem};
 use messages::field_hashes::FieldHashes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use servers::machine::DigestSteps;
+use servers::machine::hooks::{FieldHashSteps, Scheduling, Versioned};
 use servers::machine::typed::Timer;
-use servers::machine::{DigestSteps, FieldHashSteps};
 use servers::os::log;
 use servers::os::panics::catch;
 
@@ -215,16 +216,6 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
         }
     }
 
-    fn apply_and_hash(
-        &mut self,
-        at: At,
-        command: &[u8],
-        reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
-    ) -> Result<(), String> {
-        self.run((at, command), (reply, Some(outcome)))
-    }
-
     fn raise_level(&mut self, level: Level) {
         self.host.raise_level(level);
     }
@@ -235,26 +226,6 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
 
     fn on_upgrade(&mut self, upgrade: Upgrade) {
         self.state.with_mut(|state| self.host.with_version(|| state.on_upgrade(upgrade)));
-    }
-
-    fn accept_differences(&mut self) {
-        (self.host.rules.accepts_losses, self.initial_host.rules.accepts_losses) = (true, true);
-    }
-
-    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
-        self.host.call(|| commands::refuse_if_unreadable::<M>(command))
-    }
-
-    fn command_kind(&self, command: &[u8]) -> u64 {
-        commands::kind(command)
-    }
-
-    fn name_command(&self, command: &[u8]) -> Option<String> {
-        Some(commands::name::<M>(command))
-    }
-
-    fn is_typed(&self) -> bool {
-        true
     }
 
     fn needs_large_stack() -> bool {
@@ -270,12 +241,6 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
             let run = |query| Ok(self.host.with_version(|| state.query_at(query, now)));
             codec::answer_query::<M, Infallible>(query, reply, run)
         });
-    }
-
-    fn next_timer(&self, version: u32) -> Option<Timer> {
-        self.state.with(|state| {
-            codec::encode_timer::<M>(self.host.with_version(|| state.next_timer())?, version)
-        })
     }
 
     fn fresh(&self) -> InMemory<M> {
@@ -317,10 +282,6 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
         Ok(())
     }
 
-    fn why_unreadable(&self) -> Option<String> {
-        self.why_unreadable.clone()
-    }
-
     fn digest(&self) -> u64 {
         self.state.with(M::digest)
     }
@@ -330,20 +291,76 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
         Box::new(iter::once_with(move || state.with(M::digest)))
     }
 
-    fn field_hashes(&mut self) -> FieldHashSteps {
-        let (state, defaults) = (self.state.clone(), Arc::clone(&self.defaults));
-        Box::new(iter::once_with(move || {
-            let mut hashes = context::hashes_of(|| state.with(M::digest), M::STABLE_DIGEST);
-            hashes.mark_defaults(&defaults);
-            hashes
-        }))
-    }
-
     fn has_stable_digest(&self) -> bool {
         M::STABLE_DIGEST
     }
 
     fn failure(&self) -> Option<String> {
         self.failure.clone()
+    }
+
+    fn scheduling(&self) -> &dyn Scheduling {
+        self
+    }
+
+    fn versioned(&self) -> Option<&dyn Versioned> {
+        Some(self)
+    }
+
+    fn versioned_mut(&mut self) -> Option<&mut dyn Versioned> {
+        Some(self)
+    }
+}
+
+impl<M: MemoryMachine> Scheduling for InMemory<M> {
+    fn command_kind(&self, command: &[u8]) -> u64 {
+        commands::kind(command)
+    }
+
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        Some(commands::name::<M>(command))
+    }
+
+    fn is_typed(&self) -> bool {
+        true
+    }
+
+    fn next_timer(&self, version: u32) -> Option<Timer> {
+        self.state.with(|state| {
+            codec::encode_timer::<M>(self.host.with_version(|| state.next_timer())?, version)
+        })
+    }
+}
+
+impl<M: MemoryMachine> Versioned for InMemory<M> {
+    fn apply_and_hash(
+        &mut self,
+        at: At,
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> Result<(), String> {
+        self.run((at, command), (reply, Some(outcome)))
+    }
+
+    fn field_hashes(&mut self) -> Option<FieldHashSteps> {
+        let (state, defaults) = (self.state.clone(), Arc::clone(&self.defaults));
+        Some(Box::new(iter::once_with(move || {
+            let mut hashes = context::hashes_of(|| state.with(M::digest), M::STABLE_DIGEST);
+            hashes.mark_defaults(&defaults);
+            hashes
+        })))
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        self.host.call(|| commands::refuse_if_unreadable::<M>(command))
+    }
+
+    fn why_unreadable(&self) -> Option<String> {
+        self.why_unreadable.clone()
+    }
+
+    fn accept_differences(&mut self) {
+        (self.host.rules.accepts_losses, self.initial_host.rules.accepts_losses) = (true, true);
     }
 }

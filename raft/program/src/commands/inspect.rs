@@ -24,7 +24,7 @@ use servers::group::apply::disk_machine;
 use servers::lifecycle::offline_replay::{self, ReplayedNode};
 use servers::storage::application::Application;
 use servers::storage::{
-    self, DirectoryDisk, Inspection, OpenError, ReadExtent, Superblock, Verdict,
+    self, DirectoryDisk, Inspection, LogVerdict, OpenError, ReadExtent, Superblock,
 };
 use states::WallTime;
 use store::Store;
@@ -175,7 +175,7 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         print::line(format_args!("file {file}: {used} of {length} bytes used"))?;
     }
     if let Some((name, is_there)) = disk_machine::directory_of(&disk) {
-        if !is_there && !matches!(inspection.verdict, Verdict::Damaged(_)) {
+        if !is_there && !matches!(inspection.verdict, LogVerdict::Damaged(_)) {
             let missing =
                 format!("the database in {} is missing", options.folder.join(name).display());
             return Err(Failure::new(exit::DATA, missing).into());
@@ -271,13 +271,15 @@ fn heading(inspection: &Inspection) -> String {
 
 fn report_verdict(inspection: Inspection) -> anyhow::Result<()> {
     match inspection.verdict {
-        Verdict::Whole => print::line(INTACT_MESSAGE)?,
-        Verdict::Cut(cut) => print::line(format_args!(
+        LogVerdict::Whole => print::line(INTACT_MESSAGE)?,
+        LogVerdict::Cut(cut) => print::line(format_args!(
             "intact up to {} at byte {}; the following {} bytes were written after the last \
              recorded sync, and will be truncated at the next startup",
             cut.file, cut.offset, cut.bytes
         ))?,
-        Verdict::Damaged(damage) => return Err(Failure::new(exit::DATA, damage.to_string()).into()),
+        LogVerdict::Damaged(damage) => {
+            return Err(Failure::new(exit::DATA, damage.to_string()).into());
+        }
     }
     inspection.superblock.map(|_| ()).map_err(anyhow::Error::from)
 }

@@ -119,14 +119,16 @@ impl<M: StateMachine> Node<M> {
 
     /// Returns whether the node has found a problem with its data or its files.
     pub fn knows_of_damage(&self) -> bool {
-        self.server()
-            .map_or(self.has_corrupt_file(), |server| server.checks().own().integrity() != Integrity::Intact)
+        self.server().map_or(self.has_corrupt_file(), |server| {
+            server.checks().own().integrity() != Integrity::Intact
+        })
     }
 
     /// Returns whether the node has warned that it needs new files, or has exited for that reason.
     pub fn needs_repair(&self) -> bool {
         let is_lost = |it| matches!(it, Integrity::DamagedLog | Integrity::WrongData);
-        self.server().map_or(self.flips.has_exited, |server| is_lost(server.checks().own().integrity()))
+        self.server()
+            .map_or(self.flips.has_exited, |server| is_lost(server.checks().own().integrity()))
     }
 
     /// Records that the node has exited, and whether its files were damaged at that time.
@@ -154,7 +156,7 @@ impl<M: StateMachine> Node<M> {
             || Superblock::read(&self.disk).is_ok_and(|it| it.known_incarnations.is_suspect());
         self.server().map_or_else(
             || self.has_corrupt_file() && by_disk(),
-            |it| it.integrity() == Integrity::Suspect,
+            |it| it.checks().own().integrity() == Integrity::Suspect,
         )
     }
 

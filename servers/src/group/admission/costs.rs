@@ -33,7 +33,7 @@ const SMALL_COMMAND_BYTES: usize = 4096;
 pub(crate) fn kind_of(machine: &impl StateMachine, command: &[u8]) -> u64 {
     let size_class = (command.len() / SMALL_COMMAND_BYTES).checked_ilog(4).map_or(0, |it| it + 1);
     // Machines may number their kinds from 0, so the class goes into the high bits.
-    machine.command_kind(command) ^ (u64::from(size_class) << 56)
+    machine.scheduling().command_kind(command) ^ (u64::from(size_class) << 56)
 }
 
 /// A class of writes by cost. Writes compete for admission only within their lane.

@@ -257,7 +257,7 @@ impl<M: StateMachine> Applier<M> {
     /// Returns the steps of a digest of state machine and sessions as they are now.
     pub fn deep_digest(&mut self) -> DigestSteps {
         let omits_replies = self.deployment.active_verifier(self.level).is_some()
-            || (self.level >= Level::TWELFTH && self.machine.is_typed());
+            || (self.level >= Level::TWELFTH && self.machine.scheduling().is_typed());
         Box::new(self.sessions.digest_steps(omits_replies).chain(self.machine.deep_digest()))
     }
 
@@ -415,7 +415,7 @@ impl<M: StateMachine> Applier<M> {
             let outcome = self.deployment.begin_items(&mut self.machine, rules, at.index, items);
             self.progress = Some(Progress { is_repeated, outcome, ..Progress::default() });
         } else {
-            self.machine.on_resumed();
+            self.machine.scheduling().on_resumed();
         }
         let appended = self.proposals.get(&(entry.position.index, entry.position.term)).copied();
         let waiting = appended.or_else(|| self.own_request(entry, requests));
@@ -431,7 +431,7 @@ impl<M: StateMachine> Applier<M> {
                 return self.progress.take();
             }
             // A machine on disk commits before the replies leave, and only between entries.
-            if *left == 0 && self.machine.on_disk().is_none() {
+            if *left == 0 && self.machine.hosting_mut().on_disk().is_none() {
                 return None;
             }
             *left = left.saturating_sub(1);
@@ -450,8 +450,10 @@ impl<M: StateMachine> Applier<M> {
                     let reply = &mut self.replies.buffer;
                     let (state, begin) = ((&mut self.machine, &mut self.sessions), reply.len());
                     apply_item(state, at, item, reply, &mut self.changes, &mut progress.outcome);
-                    if self.machine.is_refusal(&reply[begin..])
-                        && item.command().is_some_and(|it| self.machine.runs_script(it))
+                    if self.machine.scheduling().is_refusal(&reply[begin..])
+                        && item
+                            .command()
+                            .is_some_and(|it| self.machine.scheduling().runs_script(it))
                     {
                         progress.refused.push(at.place);
                     }

@@ -81,7 +81,7 @@ impl Deploys {
         let (log, applied) = (view.replica().log(), applier.applied());
         let records = Records::read(file, view.settings.cluster, log.last().index);
         self.saved_version = applier.sessions().version();
-        let is_on_disk = applier.machine.on_disk().is_some();
+        let is_on_disk = applier.machine.hosting_mut().on_disk().is_some();
         if records.ends_unchecked(applied) && !is_on_disk && view.roster().data_voters().count() > 1
         {
             let election = view.replica().config.election;
@@ -198,7 +198,7 @@ impl Deploys {
 
         let is_heard = |node: &NodeId| *node == view.replica().id || view.hears(*node, REPORT_GAP);
         let can_outvote = roster.data_holders().filter(is_heard).count() > 2;
-        let is_on_disk = applier.machine.on_disk().is_some();
+        let is_on_disk = applier.machine.hosting_mut().on_disk().is_some();
         let trusts = !is_mixed && ((is_stable && can_outvote) || is_on_disk);
         let differed_at = view.other_leader().and_then(|it| digests.differing_nodes().get(&it));
         let differed_at = differed_at.copied();
@@ -244,7 +244,8 @@ pub(super) fn refuse_unreadable(
     }
     for operation in operations {
         if let Operation::Command(command) | Operation::Session { command, .. } = operation
-            && let Some(refusal) = applier.machine().refuse_if_unreadable(command)
+            && let Some(refusal) =
+                applier.machine().versioned().and_then(|it| it.refuse_if_unreadable(command))
         {
             *command = refusal.into();
         }
@@ -260,6 +261,6 @@ pub(super) fn prefers_own_reply(
 ) -> bool {
     let version = || view.peers.current_report(leader).map(|it| it.application_version);
     view.records_outcomes()
-        && machine.is_typed()
+        && machine.scheduling().is_typed()
         && version().is_some_and(|it| it != view.settings.version)
 }

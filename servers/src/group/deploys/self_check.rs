@@ -14,6 +14,7 @@ use crate::group::outcomes::hash_state;
 use crate::group::snapshots::{ReplicatedState, SnapshotState, restore};
 use crate::group::view::ClusterView;
 use crate::machine::StateMachine;
+use crate::machine::hooks::field_hashes;
 use crate::os::log::warn;
 use crate::os::panics::catch;
 use crate::storage::snapshot_files::SnapshotFiles;
@@ -50,7 +51,7 @@ impl SelfCheckTask {
                 .apply_all(&log, claim.index, usize::MAX, |piece| fetcher.read(&disk, piece))
                 .ok()?;
             applier.check().ok()?;
-            let mut digest = hash_state(applier.machine.field_hashes());
+            let mut digest = hash_state(field_hashes(&mut applier.machine));
             digest.version = program.version;
             let agrees = digest.compare(&claim.digest) == Agreement::Equal;
             agrees.then(|| Rebuilt { applier, record: OutcomeRecord { digest, ..claim } })
@@ -106,7 +107,7 @@ impl Deploys {
         self.repair_requests.repaired.get_or_insert(text);
         self.repairs.clear();
         applier.rewind(replayed);
-        applier.machine().on_installed();
+        applier.machine().hosting().on_installed();
         if let Some(verifier) = applier.deployment.verifier_mut() {
             verifier.records.truncate(index);
             verifier.records.set_digest(index, kind, digest);

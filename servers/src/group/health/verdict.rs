@@ -87,7 +87,7 @@ pub enum Obstacle {
 
 /// The health of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct ClusterVerdict {
     /// Why writes do not work; `None` if they do.
     pub obstacle: Option<Obstacle>,
     /// Whether linearizable reads work.
@@ -185,7 +185,7 @@ impl Situation {
     }
 
     /// Judges the situation.
-    pub fn verdict(&self) -> Verdict {
+    pub fn verdict(&self) -> ClusterVerdict {
         let members = &*self.membership;
         let refusing = &self.evidence.refusing_clients;
         let mismatch = |node| refusing.iter().find(|it| it.0 == node).map(|it| it.1);
@@ -214,7 +214,7 @@ impl Situation {
         };
         let hears_quorum = |leader| quorum::is_quorum(members, |it| self.are_connected(leader, it));
         let is_relied_on = |node: &NodeId| survives > 0 && self.is_reliable_voter(*node);
-        Verdict {
+        ClusterVerdict {
             obstacle,
             serves_reads: self.leader.is_some_and(hears_quorum)
                 && !self.evidence.is_leader_new

@@ -191,7 +191,7 @@ impl DataChecks {
         }
         let machine = applier.machine();
         Some(*self.comparison.get_or_insert_with(|| Comparison {
-            is_quick: machine.quick_digest().is_some(),
+            is_quick: machine.hosting().quick_digest().is_some(),
             is_stable: machine.has_stable_digest(),
         }))
     }
@@ -249,7 +249,7 @@ impl DataChecks {
             let steps = steps
                 .unwrap_or_else(|panic| Box::new(std::iter::once_with(|| resume_unwind(panic))));
             outbox.tasks.push(BackgroundTask::Digest { check, steps });
-        } else if let Some(value) = applier.machine().quick_digest() {
+        } else if let Some(value) = applier.machine().hosting().quick_digest() {
             self.digests.on_digest(StateDigest { check, value });
         }
     }

@@ -8,7 +8,8 @@ use messages::{Item, Level, LogIndex};
 
 use super::Program;
 use super::verifier::{DifferenceKind, EntryOutcome, Verifier};
-use crate::machine::{FieldHashSteps, StateMachine, Upgrade};
+use crate::machine::hooks::{FieldHashSteps, field_hashes};
+use crate::machine::{StateMachine, Upgrade};
 use crate::os::panics::catch;
 use crate::storage::WalError;
 
@@ -239,7 +240,7 @@ impl Deployment {
     /// has its reply.
     pub fn record_digest(&mut self, machine: &mut impl StateMachine, applied: LogIndex) {
         let Some((true, anyway)) = self.verifier().map(Verifier::digest_to_record) else { return };
-        if machine.is_hashing_cheap() {
+        if machine.versioned_mut().is_some_and(|it| it.is_hashing_cheap()) {
             self.take_digest(machine, applied, DigestKind::Cheap);
         } else if anyway {
             self.take_digest(machine, applied, DigestKind::Costly);
@@ -275,7 +276,7 @@ impl Deployment {
         if !verifier.is_trusted() {
             return false;
         }
-        if machine.is_hashing_cheap() {
+        if machine.versioned_mut().is_some_and(|it| it.is_hashing_cheap()) {
             self.take_digest(machine, applied, DigestKind::Cheap);
         } else if !is_computing {
             self.take_digest(machine, applied, DigestKind::Costly);
@@ -286,7 +287,7 @@ impl Deployment {
     fn take_digest(&mut self, machine: &mut impl StateMachine, index: LogIndex, kind: DigestKind) {
         let Some(verifier) = &mut self.verifier else { return };
         let none = |_| -> FieldHashSteps { Box::new(std::iter::empty()) };
-        let steps = catch(|| machine.field_hashes()).unwrap_or_else(none);
+        let steps = catch(|| field_hashes(machine)).unwrap_or_else(none);
         if kind == DigestKind::Cheap {
             verifier.on_digest(index, kind, hash_state(steps));
         } else {
@@ -311,7 +312,8 @@ impl Deployment {
     /// command.
     pub fn describe_difference(&self, machine: &impl StateMachine) -> Option<String> {
         let difference = self.verifier()?.difference()?;
-        let names = difference.commands.iter().filter_map(|it| machine.name_command(it));
+        let names =
+            difference.commands.iter().filter_map(|it| machine.scheduling().name_command(it));
         let mut names = Vec::from_iter(names);
         names.dedup();
         let (index, names) = (difference.index, names.join(", "));

@@ -37,7 +37,7 @@ impl Timers {
         {
             return;
         }
-        self.next = match applier.machine().next_timer(applier.sessions().version()) {
+        self.next = match applier.machine().scheduling().next_timer(applier.sessions().version()) {
             Some(Timer { due, command: Ok(command) }) => Some((due, command)),
             Some(Timer { command: Err(why), .. }) if why != self.failure => {
                 warn!("the state machine's timer cannot fire: {why}");

@@ -29,7 +29,9 @@ impl<M: StateMachine> Server<M> {
         let commands = || request.operations.iter().filter_map(Operation::command);
         let kinds = commands().map(|command| kind_of(machine, command));
         let mut work = costs.estimate(kinds, request.grouping == Grouping::Shared);
-        if work.lane == Lane::Unknown && commands().any(|command| machine.runs_script(command)) {
+        if work.lane == Lane::Unknown
+            && commands().any(|command| machine.scheduling().runs_script(command))
+        {
             work.lane = Lane::UnknownScript;
         }
         work

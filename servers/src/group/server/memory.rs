@@ -25,7 +25,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(crate) fn defragment(&mut self, pass: &mut Pass) {
-        self.applier.machine.defragment(pass);
+        self.applier.machine.hosting_mut().defragment(pass);
     }
 
     /// Pauses or resumes applying entries, for when changes would take too much memory. Requests

@@ -236,7 +236,7 @@ impl<M: StateMachine> Server<M> {
         for id in self.applier.install(restored, meta) {
             self.time_out(id);
         }
-        self.applier.machine().on_installed();
+        self.applier.machine().hosting().on_installed();
         let Some(disk) = OnDisk::of(&mut self.applier.machine) else { return whole };
         self.outbox.tasks.push(BackgroundTask::Discard(whole));
         disk.checkpoint.take().expect("the import has written one")

@@ -9,7 +9,7 @@ use messages::{ClusterId, SnapshotMeta};
 use crate::group::apply::sessions::Sessions;
 use crate::machine::{Chunks, StateMachine, Unreadable, one_chunk};
 use crate::os::panics::catch;
-use crate::storage::files::disk::Source;
+use crate::storage::files::disk::FileSource;
 use crate::storage::format::snapshot::{Encoder, Reader};
 use crate::storage::{OpenError, WalError, format};
 
@@ -41,7 +41,7 @@ impl Part {
 }
 
 /// Restores the session chunks that come next, and returns the first chunk of another kind.
-pub(crate) fn next_database_chunk<D: Source>(
+pub(crate) fn next_database_chunk<D: FileSource>(
     reader: &mut Reader<D>,
     sessions: &mut Sessions,
 ) -> Result<Option<Part>, OpenError> {
@@ -69,7 +69,7 @@ pub(crate) struct TaggedChunks {
 impl TaggedChunks {
     /// Returns a copy of state machine and sessions as they are now.
     pub fn of(machine: &mut impl StateMachine, sessions: &Sessions) -> TaggedChunks {
-        let tag = if machine.on_disk().is_some() { EXPORT } else { MACHINE };
+        let tag = if machine.hosting_mut().on_disk().is_some() { EXPORT } else { MACHINE };
         TaggedChunks::new(sessions, tag, machine.snapshot())
     }
 
@@ -154,7 +154,7 @@ pub fn machine_chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
 /// # Errors
 /// If the snapshot cannot be read, or holds something that this version of the state machine does
 /// not know, or if the machine fails.
-pub fn restore<M: StateMachine, D: Source>(
+pub fn restore<M: StateMachine, D: FileSource>(
     reader: &mut Reader<D>,
     replicated: &mut ReplicatedState<M>,
 ) -> Result<(), OpenError> {
@@ -165,7 +165,7 @@ pub fn restore<M: StateMachine, D: Source>(
 ///
 /// # Errors
 /// If the snapshot cannot be read.
-pub fn version_in<D: Source>(reader: &mut Reader<D>) -> Result<u32, OpenError> {
+pub fn version_in<D: FileSource>(reader: &mut Reader<D>) -> Result<u32, OpenError> {
     let mut sessions = Sessions::default();
     next_database_chunk(reader, &mut sessions).map(|_| sessions.version())
 }
@@ -181,7 +181,7 @@ pub fn tag_for_machine(chunk: &[u8]) -> Vec<u8> {
 }
 
 /// Like [`restore`], with a function that gives the state machine its chunks.
-pub fn restore_with<M: StateMachine, D: Source>(
+pub fn restore_with<M: StateMachine, D: FileSource>(
     reader: &mut Reader<D>,
     (machine, sessions): &mut ReplicatedState<M>,
     mut give: impl FnMut(&mut M, &[u8]) -> Result<(), Unreadable>,
@@ -202,7 +202,9 @@ pub fn restore_with<M: StateMachine, D: Source>(
             Some(_) | None => Err(Unreadable("a kind of chunk that this version knows")),
         };
         WalError::check(machine)?;
-        taken.map_err(|Unreadable(it)| reader.unreadable_because(it, machine.why_unreadable()))?;
+        taken.map_err(|Unreadable(it)| {
+            reader.unreadable_because(it, machine.versioned().and_then(|it| it.why_unreadable()))
+        })?;
     }
     Ok(())
 }

@@ -32,7 +32,7 @@ pub enum Goal {
     Rejoin,
     /// A superseded cluster serves again.
     Resume,
-    /// All hosts start a new cluster from a [`Source`].
+    /// All hosts start a new cluster from a [`HeldState`].
     Restore,
     /// All hosts start a new cluster from the newest log among them.
     Recover,
@@ -47,7 +47,7 @@ impl Goal {
 
 /// A state that the command holds, and can send to the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Source {
+pub struct HeldState {
     /// The hash that identifies the state.
     pub state: u64,
     /// The size of the state, in bytes.
@@ -231,7 +231,7 @@ pub struct Command {
     successors: BTreeSet<ClusterId>,
     /// The successor that this command has planned most recently.
     planned: Option<ClusterId>,
-    source: Option<Source>,
+    source: Option<HeldState>,
     /// The hosts that run, but do not tell their state, with the reasons.
     unreadable: BTreeMap<String, String>,
     /// Whether a recovery keeps only a part of the log.
@@ -317,7 +317,7 @@ impl Command {
     }
 
     /// Sets the result of [`Step::Read`].
-    pub fn set_source(&mut self, source: Source) {
+    pub fn set_source(&mut self, source: HeldState) {
         self.source = Some(source);
     }
 

@@ -15,7 +15,7 @@ use super::{
     replication, sync_latency, witness,
 };
 use crate::group::api::{PeerStatus, Status, WrongClock};
-use crate::group::health::verdict::{Obstacle, Verdict};
+use crate::group::health::verdict::{ClusterVerdict, Obstacle};
 use crate::peers::gate::Refusal;
 use crate::peers::registry::PeerRegistry;
 use crate::transport::LinkFailure;
@@ -38,7 +38,7 @@ pub(super) struct View<'a> {
     pub status: &'a Status,
     pub facts: &'a PollInputs,
     /// The verdict on the cluster, if this node leads it.
-    pub verdict: Option<&'a Verdict>,
+    pub verdict: Option<&'a ClusterVerdict>,
     /// Time without a message after which a node counts as silent.
     pub silence: Micros,
     /// Peers that were heard at the previous poll.

@@ -43,7 +43,7 @@ pub(super) struct Finding {
 
 /// All recent problems.
 #[derive(Debug, Default)]
-pub(super) struct Episodes {
+pub(super) struct WarningLog {
     now: Time,
     episodes: BTreeMap<(&'static str, Option<NodeId>), Episode>,
 }
@@ -68,7 +68,7 @@ enum EpisodeStage {
     Over,
 }
 
-impl Episodes {
+impl WarningLog {
     /// Updates the problems after a poll. `led_term` is the term that the node leads, if it does.
     pub fn update(
         &mut self,

@@ -137,7 +137,7 @@ pub trait Disk: Send {
 }
 
 /// Files that can only be read, such as a backup outside of any data directory.
-pub trait Source {
+pub trait FileSource {
     /// Reads up to `length` bytes of a file from `offset` on. Returns fewer only at its end.
     fn read_part(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 
@@ -150,7 +150,7 @@ pub trait Source {
     }
 }
 
-impl<D: Disk> Source for D {
+impl<D: Disk> FileSource for D {
     fn read_part(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         self.read_at(name, offset, length)
     }

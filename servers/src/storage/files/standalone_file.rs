@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use crate::storage::files::directory_disk::read_part;
-use crate::storage::files::disk::Source;
+use crate::storage::files::disk::FileSource;
 
 /// An open file outside any data directory, and its path for messages.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl StandaloneFile {
     }
 }
 
-impl Source for StandaloneFile {
+impl FileSource for StandaloneFile {
     fn read_part(&self, _: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let offset = self.start + offset;
         if let Some(growth) = &self.growth {

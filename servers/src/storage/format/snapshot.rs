@@ -15,7 +15,7 @@ use crc32c::{crc32c, crc32c_append};
 use messages::wire::{decode, encode};
 use messages::{ClusterId, Level, LogIndex, LogPosition, SnapshotMeta, Term};
 
-use crate::storage::files::disk::Source;
+use crate::storage::files::disk::FileSource;
 use crate::storage::format::record::{get_u32, get_u64, put_u32};
 use crate::storage::{Damage, Disk, OpenError, WalError};
 
@@ -161,7 +161,7 @@ pub struct Reader<'a, D> {
     used: usize,
 }
 
-impl<'a, D: Source> Reader<'a, D> {
+impl<'a, D: FileSource> Reader<'a, D> {
     /// Opens a snapshot of this cluster.
     ///
     /// # Errors

@@ -83,10 +83,10 @@ struct Connection<P> {
     longest: usize,
     /// Whether a message of several parts has begun.
     within: bool,
-    /// Number of ping intervals since something was read. After `timeout` of them, if the other end
+    /// Number of ping intervals since something was read. After `max_silent_intervals`, if the other end
     /// has announced one, the connection is closed.
     silent: u32,
-    timeout: Option<u32>,
+    max_silent_intervals: Option<u32>,
     /// Whether a frame was taken since the last ping interval ended, or was waiting then.
     has_sent_frame: bool,
     /// Nothing more will be read, and no whole frame is left: the other end has closed the
@@ -327,7 +327,7 @@ impl<P: Protocol> Connection<P> {
             longest: 0,
             within: false,
             silent: 0,
-            timeout: None,
+            max_silent_intervals: None,
             has_sent_frame: false,
             ended: false,
         }
@@ -371,7 +371,7 @@ impl<P: Protocol> Connection<P> {
         let waits = matches!(P::next(&self.buffer, self.within), NextItem::Frame { .. });
         self.has_sent_frame = waits;
         self.silent = if waits { 0 } else { self.silent + 1 };
-        self.ended |= self.timeout.is_some_and(|timeout| self.silent > timeout);
+        self.ended |= self.max_silent_intervals.is_some_and(|max| self.silent > max);
     }
 
     fn poll_frame(&mut self, context: &Context<'_>, record: &mut Record) -> bool {
@@ -418,7 +418,7 @@ impl<P: Protocol> Connection<P> {
                 record.counts.malformed += u64::from(is_last);
             }
             ControlItem::Ping { silence, pong } => {
-                self.timeout = P::BEAT
+                self.max_silent_intervals = P::BEAT
                     .filter(|_| !silence.is_zero())
                     .map(|beat| silence.as_millis().div_ceil(beat.as_millis()) as u32);
                 if !self.stream.write_short(&pong) {

@@ -3,7 +3,8 @@
 use std::cell::{Cell, RefCell};
 
 use messages::field_hashes::{FieldHashes, FieldPath};
-use servers::machine::{Applied, Chunks, FieldHashSteps, StateMachine, Unreadable, one_chunk};
+use servers::machine::hooks::{FieldHashSteps, Versioned};
+use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 
 /// How a release differs from the first one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,26 +72,6 @@ impl StateMachine for Ledger {
         }
     }
 
-    fn apply_and_hash(
-        &mut self,
-        at: Applied,
-        command: &[u8],
-        reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
-    ) -> Result<(), String> {
-        if self.refuse_if_unreadable(command).is_some() {
-            return Err("it is odd".to_owned());
-        }
-        let begin = reply.len();
-        self.apply(at, command, reply);
-        outcome.add(FieldPath::ROOT.at(at.place as u64), reply[begin].into());
-        Ok(())
-    }
-
-    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
-        (self.has(Edit::Unreadable) && matches!(command, [id] if id % 2 == 1)).then(Vec::new)
-    }
-
     fn set_version(&mut self, version: u32) {
         self.version_in_force = version;
     }
@@ -116,16 +97,50 @@ impl StateMachine for Ledger {
         messages::field_hashes::hash_bytes(&self.rows.borrow())
     }
 
-    fn field_hashes(&mut self) -> FieldHashSteps {
+    fn has_stable_digest(&self) -> bool {
+        true
+    }
+
+    fn versioned(&self) -> Option<&dyn Versioned> {
+        Some(self)
+    }
+
+    fn versioned_mut(&mut self) -> Option<&mut dyn Versioned> {
+        Some(self)
+    }
+}
+
+impl Versioned for Ledger {
+    fn apply_and_hash(
+        &mut self,
+        at: Applied,
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> Result<(), String> {
+        if self.refuse_if_unreadable(command).is_some() {
+            return Err("it is odd".to_owned());
+        }
+        let begin = reply.len();
+        self.apply(at, command, reply);
+        outcome.add(FieldPath::ROOT.at(at.place as u64), reply[begin].into());
+        Ok(())
+    }
+
+    fn field_hashes(&mut self) -> Option<FieldHashSteps> {
         let mut hashes = FieldHashes::default();
         hashes.add(FieldPath::ROOT.field(1), self.digest());
         if self.has(Edit::NewField) {
             hashes.add(FieldPath::ROOT.field(2), 0);
         }
-        Box::new(std::iter::once(hashes))
+        Some(Box::new(std::iter::once(hashes)))
     }
 
     fn is_hashing_cheap(&mut self) -> bool {
         self.release.is_cheap
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        (self.has(Edit::Unreadable) && matches!(command, [id] if id % 2 == 1)).then(Vec::new)
     }
 }

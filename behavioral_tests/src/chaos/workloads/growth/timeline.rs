@@ -10,7 +10,7 @@ use std::{fs, mem};
 use anyhow::{Context, Result, ensure};
 use console::units;
 
-use super::trend::{self, MIN_LENGTH, Point, Verdict};
+use super::trend::{self, GrowthVerdict, MIN_LENGTH, Point};
 use super::{RETENTION, plot};
 use crate::chaos::cluster::Processes;
 use crate::chaos::locked;
@@ -169,9 +169,9 @@ impl Timeline {
             let mut findings = Vec::new();
             for (node, points) in self.series(resource) {
                 match trend::judge(&points, noise) {
-                    Verdict::TooShort => {}
-                    Verdict::Bounded => findings.push(format!("none at node {node}")),
-                    Verdict::Grows(levels) => {
+                    GrowthVerdict::TooShort => {}
+                    GrowthVerdict::Bounded => findings.push(format!("none at node {node}")),
+                    GrowthVerdict::Grows(levels) => {
                         findings.push(format!("STEADY at node {node} {levels:.1?}"));
                         growing.push(format!("{name} at node {node}"));
                     }

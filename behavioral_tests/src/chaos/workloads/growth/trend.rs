@@ -22,7 +22,7 @@ pub struct Point {
 
 /// Ordered by weight.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
-pub enum Verdict {
+pub enum GrowthVerdict {
     TooShort,
     Bounded,
     /// With the level of each window.
@@ -31,7 +31,7 @@ pub enum Verdict {
 
 /// Judges each incarnation by itself, and also its second half, for a leak that begins late. `noise`
 /// is the rise between two windows that means nothing.
-pub fn judge(points: &[Point], noise: f64) -> Verdict {
+pub fn judge(points: &[Point], noise: f64) -> GrowthVerdict {
     let lives = points.chunk_by(|one, next| one.incarnation == next.incarnation);
     let spans = lives.flat_map(|life| {
         let warm = &life[life.partition_point(|it| it.seconds < life[0].seconds + WARM_UP)..];
@@ -42,9 +42,9 @@ pub fn judge(points: &[Point], noise: f64) -> Verdict {
         // A step within a window can push one quantile up the sawtooth, and so count twice.
         let (quartiles, lower) = (levels(span, 4)?, levels(span, 32)?);
         let grows = rises(quartiles) && rises(lower);
-        Some(if grows { Verdict::Grows(quartiles) } else { Verdict::Bounded })
+        Some(if grows { GrowthVerdict::Grows(quartiles) } else { GrowthVerdict::Bounded })
     });
-    verdicts.fold(Verdict::TooShort, |worst, next| if next > worst { next } else { worst })
+    verdicts.fold(GrowthVerdict::TooShort, |worst, next| if next > worst { next } else { worst })
 }
 
 /// Returns for each window the value below which one of so many `parts` of it lies.
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     /// Judges a function of a process's age in minutes, under a sawtooth, peaks and dips.
-    fn verdict(minutes: u32, restart_every: u32, value: fn(f64) -> f64) -> Verdict {
+    fn verdict(minutes: u32, restart_every: u32, value: fn(f64) -> f64) -> GrowthVerdict {
         let life = restart_every * 60;
         let point = |second: u32| {
             let usual =
@@ -89,7 +89,7 @@ mod tests {
             verdict(90, 90, |age| (age / 15.0).floor() * 4.0),
             verdict(90, 15, |age| 2.0 * age),
         ];
-        assert!(verdicts.iter().all(|it| matches!(it, Verdict::Grows(_))), "{verdicts:?}");
+        assert!(verdicts.iter().all(|it| matches!(it, GrowthVerdict::Grows(_))), "{verdicts:?}");
     }
 
     #[test]
@@ -102,14 +102,14 @@ mod tests {
         ];
         for minutes in 13..120 {
             let verdicts = shapes.map(|shape| verdict(minutes, minutes, shape));
-            assert_eq!(verdicts, [Verdict::Bounded; 4], "{minutes} minutes");
+            assert_eq!(verdicts, [GrowthVerdict::Bounded; 4], "{minutes} minutes");
         }
     }
 
     #[test]
     fn a_short_run_or_short_lives_are_not_called_bounded() {
         for (minutes, life) in [(0, 1), (11, 11), (90, 5)] {
-            assert_eq!(verdict(minutes, life, |age| age), Verdict::TooShort);
+            assert_eq!(verdict(minutes, life, |age| age), GrowthVerdict::TooShort);
         }
     }
 }

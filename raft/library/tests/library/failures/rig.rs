@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
+use library::untyped::hooks::Hosting;
 use library::{
     At, Chunks, DigestSteps, Error, Handle, LogTime, Node, StateMachine, Unreadable, Untyped,
 };
@@ -54,9 +55,6 @@ impl StateMachine for Tape {
     fn advance(&mut self, _: At) {
         self.faults.pass("advance");
     }
-    fn on_recovered(&self, _: &[u8]) {
-        self.faults.pass("on_recovered");
-    }
     fn next_due(&self) -> Option<LogTime> {
         self.faults.pass("next_due");
         None
@@ -91,6 +89,16 @@ impl StateMachine for Tape {
     }
     fn failure(&self) -> Option<String> {
         self.has_failed.then(|| "planted in write error".to_owned())
+    }
+
+    fn hosting(&self) -> &dyn Hosting {
+        self
+    }
+}
+
+impl Hosting for Tape {
+    fn on_recovered(&self, _: &[u8]) {
+        self.faults.pass("on_recovered");
     }
 }
 

@@ -3,6 +3,7 @@
 
 use messages::{Level, LogIndex, LogTime};
 use servers::machine::defrag::Pass;
+use servers::machine::hooks::{Hosting, Scheduling};
 use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -47,22 +48,6 @@ impl<M: StateMachine> StateMachine for ObservedMachine<M> {
         self.compare(at.index);
     }
 
-    fn command_kind(&self, command: &[u8]) -> u64 {
-        self.machine.command_kind(command)
-    }
-
-    fn runs_script(&self, command: &[u8]) -> bool {
-        self.machine.runs_script(command)
-    }
-
-    fn is_refusal(&self, reply: &[u8]) -> bool {
-        self.machine.is_refusal(reply)
-    }
-
-    fn on_recovered(&self, command: &[u8]) {
-        self.machine.on_recovered(command);
-    }
-
     fn raise_level(&mut self, level: Level) {
         self.machine.raise_level(level);
     }
@@ -93,10 +78,6 @@ impl<M: StateMachine> StateMachine for ObservedMachine<M> {
         self.machine.is_due(query, now)
     }
 
-    fn on_resumed(&self) {
-        self.machine.on_resumed();
-    }
-
     fn fresh(&self) -> ObservedMachine<M> {
         ObservedMachine {
             machine: self.machine.fresh(),
@@ -122,11 +103,29 @@ impl<M: StateMachine> StateMachine for ObservedMachine<M> {
         self.machine.deep_digest()
     }
 
-    fn act_locally(&mut self, request: &[u8]) {
-        self.machine.act_locally(request);
+    fn scheduling(&self) -> &dyn Scheduling {
+        self.machine.scheduling()
+    }
+
+    fn hosting(&self) -> &dyn Hosting {
+        self
+    }
+
+    fn hosting_mut(&mut self) -> &mut dyn Hosting {
+        self
+    }
+}
+
+impl<M: StateMachine> Hosting for ObservedMachine<M> {
+    fn on_recovered(&self, command: &[u8]) {
+        self.machine.hosting().on_recovered(command);
     }
 
     fn defragment(&mut self, pass: &mut Pass) {
-        self.machine.defragment(pass);
+        self.machine.hosting_mut().defragment(pass);
+    }
+
+    fn act_locally(&mut self, request: &[u8]) {
+        self.machine.hosting_mut().act_locally(request);
     }
 }

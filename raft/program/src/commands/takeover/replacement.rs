@@ -13,7 +13,7 @@ use backup::restore::{archive_end, upload};
 use backup::selection::until::Until;
 use console::exit::{self, Failure};
 use console::{print, text};
-use servers::lifecycle::takeover::command::{Host, Source};
+use servers::lifecycle::takeover::command::{HeldState, Host};
 use states::WallTime;
 
 use super::hosts::Hosts;
@@ -35,7 +35,7 @@ pub struct Replacement {
     /// The state as a backup.
     pub file: File,
     /// The metadata of the state that the takeover logic needs.
-    pub source: Source,
+    pub source: HeldState,
     /// The wall-clock time of the state's last entry.
     pub moment: WallTime,
     /// What a restore does to the users.

@@ -15,7 +15,7 @@ use client::Client;
 use console::progress::Progress;
 use console::text;
 use console::units::rounded_size;
-use servers::lifecycle::takeover::command::Source;
+use servers::lifecycle::takeover::command::HeldState;
 use servers::storage;
 use store::users::Users;
 
@@ -44,7 +44,12 @@ fn call(client: &mut Client, transfer: Transfer) -> io::Result<Vec<u8>> {
 
 /// Sends a backup to these nodes at the same time, and has each verify it. The error names the first
 /// node that has failed.
-pub fn upload(file: &File, source: &Source, names: &[String], hosts: &Hosts) -> Result<(), String> {
+pub fn upload(
+    file: &File,
+    source: &HeldState,
+    names: &[String],
+    hosts: &Hosts,
+) -> Result<(), String> {
     let (sent, total) = (AtomicU64::new(0), source.size * names.len() as u64);
     let mut progress = Progress::default();
     progress.begin("sending the data");
@@ -68,8 +73,8 @@ pub fn upload(file: &File, source: &Source, names: &[String], hosts: &Hosts) -> 
     })
 }
 
-fn upload_to(node: &Answer, file: &File, source: &Source, sent: &AtomicU64) -> io::Result<()> {
-    let Source { state, size, .. } = *source;
+fn upload_to(node: &Answer, file: &File, source: &HeldState, sent: &AtomicU64) -> io::Result<()> {
+    let HeldState { state, size, .. } = *source;
     let part = node.max_request().saturating_sub(REQUEST_OVERHEAD).clamp(1, MAX_CHUNK_BYTES);
     let mut client = Client::connect(&node.address, TIMEOUT)?;
     call(&mut client, Transfer::Discard)?;

@@ -6,6 +6,7 @@ use messages::{BatchOrigin, Entry, Item, Payload, SessionId, split_origin};
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::apply::sessions::Sessions;
 use crate::group::outcomes::verifier::EntryOutcome;
+use crate::machine::hooks::apply_and_hash;
 use crate::machine::typed::ALTERED;
 use crate::machine::{Applied, MAX_PREFETCH, StateMachine};
 
@@ -40,11 +41,11 @@ pub(super) fn apply_item<M: StateMachine>(
         match outcome {
             None => machine.apply(at, command, reply),
             Some(EntryOutcome { replies, unreadable }) => {
-                let result = machine.apply_and_hash(at, command, reply, replies);
+                let result = apply_and_hash(machine, at, command, reply, replies);
                 *unreadable = unreadable.take().or(result.err());
             }
         }
-        let is_altered = machine.is_typed() && reply[begin..].starts_with(ALTERED);
+        let is_altered = machine.scheduling().is_typed() && reply[begin..].starts_with(ALTERED);
         if let Some(changes) = changes {
             // The command may be a slice of a long frame, which a subscriber must not keep alive.
             let [command, reply] = [command, &reply[begin..]].map(Bytes::copy_from_slice);
@@ -102,7 +103,7 @@ pub(super) fn prefetch<'a, M: StateMachine>(
     let mut commands = [&[][..]; MAX_PREFETCH];
     let count = commands.iter_mut().zip(next).map(|(place, command)| *place = command).count();
     if count > 1 {
-        machine.prefetch(&commands[..count]);
+        machine.scheduling().prefetch(&commands[..count]);
     }
     count
 }

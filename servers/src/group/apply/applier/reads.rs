@@ -69,9 +69,9 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns the time for a linearizable read that sees a leader's log up to `index`. See
-    /// [`StateMachine::has_untracked_deadlines`].
+    /// [`has_untracked_deadlines`](crate::machine::hooks::Scheduling::has_untracked_deadlines).
     pub fn time_of_read_at(&self, index: LogIndex, log: &Log, now: LogTime) -> LogTime {
-        if index >= log.last().index || !self.machine.has_untracked_deadlines() {
+        if index >= log.last().index || !self.machine.scheduling().has_untracked_deadlines() {
             return now;
         }
         // A read never runs at an earlier time than that of the last applied entry.
@@ -109,7 +109,7 @@ impl<M: StateMachine> Applier<M> {
         let (queries, grouping) = (&requests[id].operations[..], requests[id].grouping);
         *left = left.saturating_sub(queries.len().max(1));
         if let Some(read) = self.interrupted_read.take() {
-            self.machine.on_resumed();
+            self.machine.scheduling().on_resumed();
             return self.continue_atomic_read(read, queries);
         }
         self.prefetch_reads(requests);
@@ -220,12 +220,12 @@ impl<M: StateMachine> Applier<M> {
             let reply = &mut self.replies.buffer;
             match (query_of(operation), time) {
                 (Some(query), Some(_))
-                    if query.starts_with(AT_ENTRY_TIME) && self.machine.is_typed() =>
+                    if query.starts_with(AT_ENTRY_TIME) && self.machine.scheduling().is_typed() =>
                 {
                     self.machine.query_at(query, self.time, reply);
                 }
                 (Some(query), Some(time)) => self.machine.query_at(query, time, reply),
-                (Some(query), None) if self.machine.is_typed() => {
+                (Some(query), None) if self.machine.scheduling().is_typed() => {
                     self.machine.query_at(query, self.time, reply);
                 }
                 (Some(query), None) => self.machine.query(query, reply),

@@ -16,7 +16,7 @@ use crate::machine::{Applied, Upgrade};
 use crate::storage::files::{directory, machine};
 
 /// A function that writes out the contents of a database view.
-pub type Source = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
+pub type ViewWriter = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
 
 /// What a view is read for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ pub trait Database: Send {
     fn next_timer(&self, version: u32) -> io::Result<Option<Timer>>;
     fn commit(&mut self, note: Note<'_>) -> io::Result<()>;
     fn sync(&mut self) -> io::Result<SyncJob>;
-    fn view(&mut self, content: Content) -> io::Result<Source>;
+    fn view(&mut self, content: Content) -> io::Result<ViewWriter>;
 }
 
 /// Returns the state machine that runs a `D` in the node's data directory.
@@ -208,7 +208,7 @@ impl<D: DiskStateMachine> Database for Erased<D> {
         self.0.sync()
     }
 
-    fn view(&mut self, content: Content) -> io::Result<Source> {
+    fn view(&mut self, content: Content) -> io::Result<ViewWriter> {
         let view = self.0.view()?;
         Ok(Box::new(move |out| match content {
             Content::Export => D::export(view, out),

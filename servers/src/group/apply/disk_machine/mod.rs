@@ -28,6 +28,7 @@ pub use self::opening::directory_of;
 pub(crate) use self::opening::{import, open, open_copy, refuse_directory};
 use self::pipe::Pipe;
 use crate::machine::disk::SyncJob;
+use crate::machine::hooks::{Hosting, Scheduling, Versioned};
 use crate::machine::typed::Timer;
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable, Upgrade};
 use crate::storage::Damage;
@@ -85,7 +86,7 @@ impl OnDisk {
 
     /// Returns the machine on disk that `machine` is or wraps.
     pub fn of(machine: &mut impl StateMachine) -> Option<&mut OnDisk> {
-        machine.on_disk()?.downcast_mut()
+        machine.hosting_mut().on_disk()?.downcast_mut()
     }
 
     pub(crate) fn directory(&self) -> &Path {
@@ -189,33 +190,12 @@ impl StateMachine for OnDisk {
         self.run("apply a command to", |database| database.apply(at, now, command, reply));
     }
 
-    fn apply_and_hash(
-        &mut self,
-        at: Applied,
-        command: &[u8],
-        reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
-    ) -> Result<(), String> {
-        let at = (at, self.time_of_day(at.time));
-        let apply =
-            |database: &mut dyn Database| database.apply_and_hash(at, command, reply, outcome);
-        self.run("apply a command to", apply).unwrap_or(Ok(()))
-    }
-
     fn set_version(&mut self, version: u32) {
         self.database.iter_mut().for_each(|database| database.set_version(version));
     }
 
     fn on_upgrade(&mut self, upgrade: Upgrade) {
         self.run("upgrade", |database| database.on_upgrade(upgrade));
-    }
-
-    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
-        self.database.as_ref()?.refuse_if_unreadable(command)
-    }
-
-    fn name_command(&self, command: &[u8]) -> Option<String> {
-        self.database.as_ref()?.name_command(command)
     }
 
     fn on_wall_time(&mut self, at: Applied, wall: u64) {
@@ -234,16 +214,8 @@ impl StateMachine for OnDisk {
         self.run_read_only(|database| database.query(query, (now, self.time_of_day(now)), reply));
     }
 
-    fn is_typed(&self) -> bool {
-        self.engine.is_typed()
-    }
-
     fn needs_large_stack() -> bool {
         true
-    }
-
-    fn next_timer(&self, version: u32) -> Option<Timer> {
-        self.run_read_only(|database| database.next_timer(version))?
     }
 
     fn fresh(&self) -> OnDisk {
@@ -284,6 +256,61 @@ impl StateMachine for OnDisk {
         self.failure.get().cloned()
     }
 
+    fn scheduling(&self) -> &dyn Scheduling {
+        self
+    }
+
+    fn versioned(&self) -> Option<&dyn Versioned> {
+        Some(self)
+    }
+
+    fn versioned_mut(&mut self) -> Option<&mut dyn Versioned> {
+        Some(self)
+    }
+
+    fn hosting(&self) -> &dyn Hosting {
+        self
+    }
+
+    fn hosting_mut(&mut self) -> &mut dyn Hosting {
+        self
+    }
+}
+
+impl Scheduling for OnDisk {
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        self.database.as_ref()?.name_command(command)
+    }
+
+    fn is_typed(&self) -> bool {
+        self.engine.is_typed()
+    }
+
+    fn next_timer(&self, version: u32) -> Option<Timer> {
+        self.run_read_only(|database| database.next_timer(version))?
+    }
+}
+
+impl Versioned for OnDisk {
+    fn apply_and_hash(
+        &mut self,
+        at: Applied,
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> Result<(), String> {
+        let at = (at, self.time_of_day(at.time));
+        let apply =
+            |database: &mut dyn Database| database.apply_and_hash(at, command, reply, outcome);
+        self.run("apply a command to", apply).unwrap_or(Ok(()))
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        self.database.as_ref()?.refuse_if_unreadable(command)
+    }
+}
+
+impl Hosting for OnDisk {
     fn on_disk(&mut self) -> Option<&mut dyn std::any::Any> {
         if self.is_unused { None } else { Some(self) }
     }

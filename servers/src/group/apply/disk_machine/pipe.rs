@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread::JoinHandle;
 
-use super::engine::Source;
+use super::engine::ViewWriter;
 use crate::machine::Chunks;
 use crate::machine::typed::large_thread;
 use crate::os::threads::spawn_when_possible;
@@ -18,7 +18,7 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 pub struct Pipe {
     /// The function that writes the data. It is taken and started on its own thread when the first
     /// chunk is requested.
-    source: Option<Source>,
+    source: Option<ViewWriter>,
     running: Option<Running>,
     error: Option<io::Error>,
 }
@@ -30,12 +30,12 @@ struct Running {
 
 impl Pipe {
     /// Creates a pipe that has not started `source` yet.
-    pub fn new(source: Source) -> Pipe {
+    pub fn new(source: ViewWriter) -> Pipe {
         Pipe { source: Some(source), running: None, error: None }
     }
 }
 
-fn start(source: Source) -> Running {
+fn start(source: ViewWriter) -> Running {
     let (sender, chunks) = mpsc::sync_channel(1);
     let work = move || {
         let mut inlet = PipeWriter { chunk: Vec::new(), sender };

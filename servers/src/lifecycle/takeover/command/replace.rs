@@ -9,7 +9,7 @@ use messages::{ClusterId, NodeKind, Supersession};
 use super::liveness::followed_leader;
 use super::rejoin::replaces;
 use super::view::{Decision, View};
-use super::{Goal, Host, Role, Source, Step, check_memory, join_names, request_step, roles};
+use super::{Goal, HeldState, Host, Role, Step, check_memory, join_names, request_step, roles};
 use crate::lifecycle::takeover::{Plan, Request, Upload};
 
 impl<'a> View<'a> {
@@ -220,7 +220,7 @@ impl<'a> View<'a> {
         self,
         hosts: &[&Host],
         lacking: &[&Host],
-        source: &Source,
+        source: &HeldState,
     ) -> Result<(), String> {
         if let Some(host) = hosts.iter().find(|host| host.uploads.is_none()) {
             return Err(format!(
@@ -244,7 +244,7 @@ impl<'a> View<'a> {
     /// Returns the plan that this command has begun to prepare if it still fits, or else a new one.
     fn plan_upload(
         self,
-        source: &Source,
+        source: &HeldState,
         hosts: &[&Host],
         newest: Option<&Host>,
     ) -> Result<Plan, String> {
@@ -300,7 +300,7 @@ impl<'a> View<'a> {
 /// Returns the superseded clusters that the successor only inherits: all but those whose place it
 /// takes itself, or the participants' clusters have taken.
 fn inherited(
-    source: &Source,
+    source: &HeldState,
     hosts: &[&Host],
     forgotten: Option<ClusterId>,
 ) -> BTreeSet<Supersession> {

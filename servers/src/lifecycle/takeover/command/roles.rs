@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use messages::{Contact, NodeId, NodeKind, Sites, with_absent_hosts};
 use states::quorum::witness_rule_violation;
 
-use super::{Host, Role, Source};
+use super::{HeldState, Host, Role};
 
 /// The initial members of a successor.
 pub(super) struct Roles {
@@ -22,7 +22,7 @@ pub(super) struct Roles {
 pub(super) fn assign(
     hosts: &[&Host],
     newest: Option<&Host>,
-    source: &Source,
+    source: &HeldState,
 ) -> Result<Roles, String> {
     let present = newest.map(|newest| {
         with_absent_hosts(

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use admin::protocol::takeover::{Recorded, arguments};
 use messages::LogPosition;
-use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Source, Step};
+use servers::lifecycle::takeover::command::{Command, Goal, HeldState, Host, Role, Step};
 use servers::lifecycle::takeover::{Plan, Upload};
 
 use super::*;
@@ -165,7 +165,7 @@ fn a_restore_asks_for_the_users_and_then_checks_the_memory_of_each_data_node() {
     }
     let mut command = Command::new(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
     assert_eq!(command.next(&hosts), Step::Read(vec!["b".to_owned(), "c".to_owned()]));
-    command.set_source(Source { needed_capacity: 10 << 20, ..Source::default() });
+    command.set_source(HeldState { needed_capacity: 10 << 20, ..HeldState::default() });
     assert!(matches!(command.next(&hosts), Step::Upload(..)));
     hosts[1].capacity = Some(9 << 20);
     let step = command.next(&hosts);
@@ -184,7 +184,7 @@ fn a_recovery_checks_the_memory_of_only_those_nodes_that_lack_the_recovered_log(
         (hosts[1].last, hosts[1].capacity) = (last, Some(1));
         let mut command = Command::new(Goal::Recover, ["a".to_owned()].into(), &hosts).unwrap();
         let read_at = Some((CLUSTER, LAST));
-        command.set_source(Source { read_at, needed_capacity: 2, ..Source::default() });
+        command.set_source(HeldState { read_at, needed_capacity: 2, ..HeldState::default() });
         match command.next(&hosts) {
             Step::Blocked(why) => assert!(refuses && why.contains("memory"), "{why}"),
             step => assert!(!refuses && matches!(step, Step::Upload(..)), "{step:?}"),
@@ -217,7 +217,7 @@ fn a_restore_inherits_the_clusters_whose_place_neither_it_nor_its_hosts_have_tak
             supersedes.insert(cluster);
             inherited.clear();
         }
-        command.set_source(Source { cluster, supersedes, inherited, ..Source::default() });
+        command.set_source(HeldState { cluster, supersedes, inherited, ..HeldState::default() });
         let Step::Upload(plan, _) = command.next(&hosts) else { panic!("no plan") };
         assert!(pairs(expected).iter().all(|it| plan.replaces.contains(&it.old)));
         assert_eq!(plan.upload.unwrap().inherited, pairs(expected), "{case:?}");
@@ -340,7 +340,7 @@ fn a_restore_without_the_voters_lets_the_whole_second_site_vote() {
     {
         hosts.iter_mut().zip(kinds).for_each(|(host, kind)| host.kind = kind);
         let mut command = Command::new(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
-        command.set_source(Source { cluster: CLUSTER, ..Source::default() });
+        command.set_source(HeldState { cluster: CLUSTER, ..HeldState::default() });
         let Step::Upload(plan, _) = command.next(&hosts) else { panic!("no plan") };
         assert_eq!(Vec::from_iter(plan.voters.iter().map(|it| &*it.name)), ["b", "c"]);
     }
