@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use messages::outcomes::Fitness;
 use messages::{NodeId, Operation};
-use states::{Micros, RequestId, Time};
+use states::{Micros, RequestId, Time, quorum};
 
 use self::clean_stop::StopStage;
 pub(super) use self::clean_stop::StopStep;
@@ -180,8 +180,9 @@ impl Deploys {
     }
 
     /// Tells the verifier whether the deep checks can find and heal a wrong node, and returns the
-    /// same. Digests prove nothing if they come from different versions, are unstable, or come from
-    /// only two nodes. But an on-disk machine cannot check itself in any other way.
+    /// same. Digests prove nothing if they come from different versions, are unstable, or if the
+    /// other voters with data are no majority. But an on-disk machine cannot check itself in any
+    /// other way.
     pub fn trusts_majority(
         &mut self,
         view: ClusterView,
@@ -192,18 +193,17 @@ impl Deploys {
         if applier.deployment.verifier().is_none() || !view.records_outcomes() {
             return is_stable;
         }
-        let roster = view.roster();
+        let (id, members, roster) = (view.replica().id, view.replica().membership(), view.roster());
         let mut reports = roster.data_holders().filter_map(|it| view.peers.current_report(it));
         let is_mixed = reports.any(|report| report.application_version != view.settings.version);
-
-        let is_heard = |node: &NodeId| *node == view.replica().id || view.hears(*node, REPORT_GAP);
-        let can_outvote = roster.data_holders().filter(is_heard).count() > 2;
+        let is_heard = |node| node == id || view.hears(node, REPORT_GAP);
+        let testifies = |node| is_heard(node) && view.kind_of(node).holds_data();
+        let can_outvote = quorum::remaining_fault_tolerance(members, testifies) > 0;
         let is_on_disk = applier.machine.hosting_mut().on_disk().is_some();
         let trusts = !is_mixed && ((is_stable && can_outvote) || is_on_disk);
         let differed_at = view.other_leader().and_then(|it| digests.differing_nodes().get(&it));
         let differed_at = differed_at.copied();
         let Some(verifier) = applier.deployment.verifier_mut() else { return trusts };
-        let (id, members) = (view.replica().id, view.replica().membership());
         let agreed_at =
             verifier.awaits_majority().then(|| digests.agreed_at(id, members)).flatten();
         verifier.set_trusts_majority(trusts);

@@ -391,8 +391,13 @@ impl Verifier {
 
     /// Handles the arrival of the records in `after + 1..=through`, which may have arrived before.
     pub fn on_records(&mut self, after: LogIndex, through: LogIndex) {
-        if self.own_digest.as_ref().is_some_and(|own| after < own.index && own.index <= through) {
-            self.compare_digest();
+        if !self.own_digest.as_ref().is_some_and(|own| after < own.index && own.index <= through) {
+            return;
+        }
+        match self.wants_digest && self.difference.is_none() {
+            // A deep check has differed since it was taken, so the state may have changed in place.
+            true => self.own_digest = None,
+            false => self.compare_digest(),
         }
     }
 
