@@ -103,6 +103,9 @@ pub struct BatchOrigin {
     /// The originating node's low-water mark when it sent this copy: the lowest batch number for
     /// which a client was still waiting. Once this is applied, lower-numbered batches are ignored.
     pub lowest_pending_batch: u64,
+    /// Number of earlier entries that the leader had not applied when it appended this copy. Zero
+    /// below [`Level::FIFTEENTH`].
+    pub entries_ahead: u64,
 }
 
 /// The size in bytes that a [`BatchOrigin`] counts towards size limits.

@@ -287,6 +287,7 @@ fn the_store_has_layers_and_no_cycle() {
         "feed",
         "link",
         "staged_requests",
+        "backlog",
         "events",
         "keyspace",
         "commands",

@@ -118,6 +118,10 @@ impl StateMachine for BoxedMachine {
         self.0.scheduling()
     }
 
+    fn scheduling_mut(&mut self) -> &mut dyn Scheduling {
+        self.0.scheduling_mut()
+    }
+
     fn versioned(&self) -> Option<&dyn Versioned> {
         Some(self)
     }

@@ -26,6 +26,7 @@ mod reading;
 mod replica;
 mod reply_assembly;
 mod request_kinds;
+mod resends;
 mod retry;
 mod routing;
 mod script_traces;
@@ -65,6 +66,7 @@ use interruptions::Resume;
 use outage::Outage;
 use output::Output;
 use pipeline::Pipeline;
+use resends::Resends;
 use size_limit::SizeLimit;
 use submission::Submission;
 use timing::Timing;
@@ -93,6 +95,7 @@ pub struct Connection<B> {
     buffers: PooledBuffers,
     timing: Timing,
     outage: Outage,
+    resends: Resends,
     hub_accounting: HubAccounting,
 }
 
@@ -145,6 +148,7 @@ impl<B: Backend> Connection<B> {
             buffers: PooledBuffers::default(),
             timing: Timing::default(),
             outage: Outage::default(),
+            resends: Resends::default(),
             hub_accounting: HubAccounting::default(),
         }
     }
@@ -214,6 +218,10 @@ impl<B: Backend> Connection<B> {
             }
             let was_executed = matches!(outcome, None | Some(Outcome::Done { .. }));
             let has_protocol_error = self.end_batch_and_report_protocol_error();
+            if self.resends.is_invited() {
+                Box::pin(self.close_if_refused_pipeline_continues()).await?;
+            }
+            self.end_pipeline_if_complete();
             if outcome.is_none() && !has_protocol_error && self.may_delay_flush() {
                 continue;
             }
@@ -267,6 +275,7 @@ impl<B: Backend> Connection<B> {
             replies.iter().take(MAX_PREFETCH).for_each(|reply| prefetch::buffer(reply));
             self.client_session.position = position.or(self.client_session.position);
         }
+        self.resends.on_outcome(self.requests.writes(), outcome);
         self.carry_over_client_caching();
     }
 

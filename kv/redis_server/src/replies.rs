@@ -128,9 +128,10 @@ pub struct OperationInfo {
 
 fn put_uncertain(info: OperationInfo, position: Option<LogPosition>, out: &mut Vec<u8>) {
     if !info.writes {
+        // After `TRYAGAIN`, go-redis would send those writes again.
         return reply::error(
             out,
-            "TRYAGAIN not read, safe to repeat; the writes sent with it may or may not be applied",
+            "ERR not read, safe to repeat; the writes sent with it may or may not be applied",
         );
     }
     let name = info.name.to_uppercase();

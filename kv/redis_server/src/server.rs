@@ -254,11 +254,12 @@ impl RedisServer {
     }
 
     /// Connects the server to the events of its node's store, which blocking commands and
-    /// subscriptions need. `timeout` is the request timeout.
+    /// subscriptions need.
     #[must_use]
-    pub fn with_events(mut self, events: Events, timeout: Duration) -> RedisServer {
+    pub fn with_events(mut self, events: Events) -> RedisServer {
         let (node, most) = (self.settings.node, self.memory.client_budget());
-        let hub = Hub::new(node, events.clone(), Micros::from(timeout), most, rand::random());
+        let timeout = Micros::from(self.settings.client_timeout);
+        let hub = Hub::new(node, events.clone(), timeout, most, rand::random());
         self.shared_hub = Some(SharedHub::new(hub, events));
         self
     }

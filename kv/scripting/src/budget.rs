@@ -201,8 +201,9 @@ impl Budget {
         self.is_out_of_memory.get()
     }
 
+    /// Returns whether the run has exceeded a limit, or was aborted.
     #[inline]
-    pub(crate) fn is_exhausted(&self) -> bool {
+    pub fn is_exhausted(&self) -> bool {
         self.steps.get() < 0 || self.is_out_of_memory()
     }
 

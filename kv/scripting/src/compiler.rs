@@ -32,9 +32,14 @@ pub fn price(source: &[u8]) -> usize {
     1000 + source.len() * 8 + count_branches(source).min(MAX_BRANCHES).pow(2) / 20
 }
 
-/// Compiles `source` and inserts guards, or returns an error message. The function cannot run until
-/// it is given an environment that defines the guards.
-pub fn compile(lua: &Lua, source: &[u8], name: &str, budget: &Budget) -> Result<Function, String> {
+/// Compiles `source` and inserts guards. Returns the function and the size of its bytecode, or an
+/// error message. The function cannot run until it is given an environment that defines the guards.
+pub fn compile(
+    lua: &Lua,
+    source: &[u8],
+    name: &str,
+    budget: &Budget,
+) -> Result<(Function, usize), String> {
     if source.len() > MAX_SOURCE_BYTES {
         return Err(format!("source exceeds {} KiB", MAX_SOURCE_BYTES >> 10));
     }
@@ -51,10 +56,12 @@ pub fn compile(lua: &Lua, source: &[u8], name: &str, budget: &Budget) -> Result<
         _ => too_complex(),
     })?;
     let dump = plain.dump(false);
-    match guards::insert(&dump, budget.rules()).ok_or_else(too_complex)? {
-        guarded if guarded == dump => Ok(plain),
-        guarded => load(&guarded, ChunkMode::Binary).map_err(|_| too_complex()),
-    }
+    let guarded = guards::insert(&dump, budget.rules()).ok_or_else(too_complex)?;
+    let function = match guarded == dump {
+        true => plain,
+        false => load(&guarded, ChunkMode::Binary).map_err(|_| too_complex())?,
+    };
+    Ok((function, guarded.len()))
 }
 
 /// Implements `loadstring`, except that the sandbox sets the new function's environment.
@@ -66,7 +73,9 @@ pub fn loadstring(call: &mut Call) -> NativeResult {
     let name =
         String::from_utf8_lossy(&name[..name.len().min(MAX_CHUNK_NAME_BYTES)]).replace('\0', " ");
     match compile(call.lua, source, &name, call.budget) {
-        Ok(function) => call.push(call.state.adopt(call.lua, &mlua::Value::Function(function))),
+        Ok((function, _)) => {
+            call.push(call.state.adopt(call.lua, &mlua::Value::Function(function)))
+        }
         Err(message) => call.push(Value::Nil).and_then(|()| call.push_message(&message)),
     }
 }

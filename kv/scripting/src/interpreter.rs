@@ -1,11 +1,8 @@
-//! The Lua state and its cache of compiled programs. The garbage collector must never run during a
+//! The Lua state. The garbage collector must never run during a
 //! script or a compilation, because scripts could observe it through weak tables, the order of
 //! `pairs` and the stack depth.
 
-use std::cell::OnceCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use lua::{RunCallbacks, RunConfig, Runner, Scalar, State, Value};
 use mlua::{
@@ -16,11 +13,11 @@ use mlua::{
 use super::budget::{BYTES_PER_STEP, Budget, Rules};
 use super::calls::{self, CallDispatcher, DirectFunction, LIBRARIES};
 use super::errors::{self, ErrorReport};
-use super::libraries::{self, LoadedLibrary};
+use super::libraries::{self, LoadCost, LoadedLibrary};
 use super::native::{Context, MAX_UNPACKED_VALUES, NativeError, NativeResult, RunSettings};
+use super::programs::{Compiled, Programs};
 use super::redis::{CommandExecutor, NoHost};
-use super::{AbortReason, Definitions, Program, Run, ScriptHost, Sha, compiler, replies};
-use crate::shebang;
+use super::{AbortReason, Definitions, Program, Run, ScriptHost, compiler, replies};
 use crate::string_collisions::LONG_STRING_BYTES;
 
 const SANDBOX: &str = concat!(
@@ -43,23 +40,16 @@ const HOOK_PERIOD: u32 = 500;
 /// memory.
 const GARBAGE_ALLOWANCE_BYTES: usize = 512 << 10;
 
-/// The maximum size in bytes of the compiled programs, and separately of their sources. Beyond it,
-/// the Lua state is discarded and programs are compiled again on demand.
-const MAX_CACHE_BYTES: usize = 16 << 20;
+/// The bytes by which the compiled programs, or separately their sources, may grow before they are
+/// [evicted](Programs::evict).
+const MAX_CACHE_GROWTH: usize = 16 << 20;
+
+/// The memory of libraries beyond which the Lua state is discarded. Only libraries that were loaded
+/// below level 15 can need so much.
+const MAX_LIBRARY_BYTES: usize = 64 << 20;
 
 /// From level 12 on, the maximum size of an error message that `locate` rewrites.
 const MAX_REWORDED_ERROR_BYTES: usize = 64 << 10;
-
-/// A compiled script or library.
-#[derive(Debug)]
-struct Compiled {
-    chunk: RegistryKey,
-    /// The library's cached top level, set on its first call from level 14 on. Holds `None` if the
-    /// library cannot be cached.
-    kept: OnceCell<Option<LoadedLibrary>>,
-}
-
-type CachedProgram = (Arc<[u8]>, Rc<Compiled>);
 
 /// A Lua state with the sandbox in it.
 #[derive(Debug)]
@@ -68,15 +58,13 @@ pub struct Interpreter {
     entry: Function,
     /// Calls `entry` for each script or function. `None` below level 11.
     runner: Option<Runner>,
-    /// Compiled programs, keyed by SHA and by whether they are libraries. The source is stored too,
-    /// because SHA-1 hashes can collide.
-    compiled: BTreeMap<(Sha, bool), CachedProgram>,
-    /// The total size of the cached sources and function definitions.
-    source_bytes: usize,
+    programs: Programs,
     context: Rc<Context>,
     direct_functions: Vec<DirectFunction>,
     /// Bytes in use after the last collection.
     live_bytes: usize,
+    /// Bytes in use after the last eviction.
+    pinned_bytes: usize,
     pub rules: Rules,
     lua: Lua,
 }
@@ -137,11 +125,11 @@ impl Interpreter {
                 .then(|| Runner::new(&lua, &entry, rules >= Rules::Level14))
                 .transpose()?,
             entry,
-            compiled: BTreeMap::new(),
-            source_bytes: 0,
+            programs: Programs::default(),
             context,
             direct_functions,
             live_bytes: lua.used_memory(),
+            pinned_bytes: 0,
             rules,
             lua,
         })
@@ -159,14 +147,27 @@ impl Interpreter {
         if self.budget().is_exhausted() {
             return false;
         }
-        if self.lua.used_memory() < 2 * self.live_bytes + GARBAGE_ALLOWANCE_BYTES {
-            return self.source_bytes <= MAX_CACHE_BYTES;
+        if self.lua.used_memory() >= 2 * self.live_bytes + GARBAGE_ALLOWANCE_BYTES
+            && !self.collect()
+        {
+            return false;
         }
+        let growth = self.live_bytes.saturating_sub(self.pinned_bytes);
+        if growth.max(self.programs.added_bytes) <= MAX_CACHE_GROWTH {
+            return true;
+        }
+        self.programs.evict(&self.lua);
+        let is_collected = self.collect();
+        self.pinned_bytes = self.live_bytes;
+        is_collected && self.pinned_bytes <= MAX_LIBRARY_BYTES
+    }
+
+    fn collect(&mut self) -> bool {
         let released = self.runner.iter_mut().try_for_each(Runner::release);
         let collected = released.and_then(|()| self.lua.gc_collect());
         self.lua.gc_stop();
         self.live_bytes = self.lua.used_memory();
-        collected.is_ok() && self.live_bytes <= MAX_CACHE_BYTES
+        collected.is_ok()
     }
 
     pub fn check(&mut self, script: Program) -> Result<(), String> {
@@ -174,30 +175,7 @@ impl Interpreter {
     }
 
     fn compile(&mut self, program: Program, is_library: bool) -> Result<Rc<Compiled>, String> {
-        if let Some((source, key)) = self.compiled.get_mut(&(program.sha, is_library)) {
-            if !Arc::ptr_eq(source, program.source) && source == program.source {
-                *source = Arc::clone(program.source); // avoids comparing the texts next time
-            }
-            if Arc::ptr_eq(source, program.source) {
-                return Ok(Rc::clone(key));
-            }
-        }
-        let (name, kind) = if is_library {
-            ("@user_function", "function")
-        } else {
-            ("@user_script", "script (new function)")
-        };
-        let code = shebang::split(program.source).1;
-        let register =
-            |function| self.lua.create_registry_value(function).or(Err("stack overflow".into()));
-        let key = compiler::compile(&self.lua, code, name, self.budget())
-            .and_then(register)
-            .map(|chunk| Rc::new(Compiled { chunk, kept: OnceCell::new() }))
-            .map_err(|message| format!("ERR Error compiling {kind}: {message}"))?;
-        self.compiled
-            .insert((program.sha, is_library), (Arc::clone(program.source), Rc::clone(&key)));
-        self.source_bytes += program.source.len();
-        Ok(key)
+        self.programs.compile(&self.lua, &self.context.budget, program, is_library)
     }
 
     /// Runs the sandbox's entry function. Returns whether the program succeeded, and its result or
@@ -254,13 +232,14 @@ impl Interpreter {
         })
     }
 
-    /// Runs the top level of a library. From level 14 on, returns a table of its functions.
+    /// Runs the top level of a library. From level 14 on, returns a table of its functions, and the
+    /// bytes that it has left.
     fn load(
         &mut self,
         library: Program,
         chunk: &RegistryKey,
         is_kept: bool,
-    ) -> NativeResult<Result<mlua::Value, ErrorReport>> {
+    ) -> NativeResult<Result<(mlua::Value, usize), ErrorReport>> {
         *self.context.settings() = RunSettings::default();
         let lua = self.lua.clone();
         if self.rules < Rules::Level14 {
@@ -268,7 +247,7 @@ impl Interpreter {
                 self.run_in_new_coroutine((chunk, library.source.len(), true))?;
             let report =
                 || lua::with_state(&lua, |state| ErrorReport::read(state.adopt(&lua, &result)));
-            return Ok(if succeeded { Ok(result) } else { Err(report()) });
+            return Ok(if succeeded { Ok((result, 0)) } else { Err(report()) });
         }
         let run = Run { program: library, function: None, keys: &[], arguments: &[], seed: 0 };
         self.run_in_runner(
@@ -276,9 +255,10 @@ impl Interpreter {
             (run, true),
             &mut NoHost,
             is_kept,
-            |_, state, succeeded, result| {
+            |context, state, succeeded, result| {
+                let bytes_left = context.budget.bytes_left();
                 Ok(if succeeded {
-                    Ok(state.export(&lua, result))
+                    Ok((state.export(&lua, result), bytes_left))
                 } else {
                     Err(ErrorReport::read(result))
                 })
@@ -305,14 +285,23 @@ impl Interpreter {
         call_budget.copy_from(self.budget());
         self.budget().copy_from(&libraries::budget());
         let loaded = self.load(library, chunk, true);
-        let price = libraries::price(self.budget());
+        let steps_left = self.budget().steps_left();
         self.budget().copy_from(&call_budget);
         lua::set_metering(true);
-        let functions = self.lua.create_registry_value(loaded.ok()?.ok()?).expect("there is stack");
+        let (functions, bytes_left) = loaded.ok()?.ok()?;
+        let functions = self.lua.create_registry_value(functions).expect("there is stack");
         let RunSettings { definitions, definition_bytes, .. } =
             std::mem::take(&mut *self.context.settings());
-        self.source_bytes += definition_bytes;
-        Some(LoadedLibrary { functions, definitions, price })
+        self.programs.added_bytes += definition_bytes;
+        Some(LoadedLibrary::new(functions, definitions, (steps_left, bytes_left)))
+    }
+
+    pub fn load_cost(&mut self, library: Program) -> LoadCost {
+        let steps = compiler::price(library.source);
+        let Ok(compiled) = self.compile(library, true) else { return LoadCost { steps, bytes: 0 } };
+        let kept = compiled.kept.get_or_init(|| self.load_for_reuse(library, &compiled.chunk));
+        let top_level = kept.as_ref().map_or(LoadCost::OF_ATTEMPT, |it| it.cost);
+        top_level.plus(LoadCost { steps, bytes: compiled.bytes })
     }
 
     /// Runs a script or function and appends its reply. On failure, a partial reply may have been

@@ -14,7 +14,7 @@
 //!   `registration`, `strings`, `patterns`, `numbers`, `json`, `msgpack` and `structs`.
 //! - `calls`: dispatches calls to those functions.
 //! - `errors`: error messages and source positions.
-//! - `libraries`: caches the result of a library's top level.
+//! - `programs`, `libraries`: cache compiled programs, and the result of a library's top level.
 //! - `replies`: converts between RESP and Lua values.
 //! - `command_arguments`, `float_format`: build the commands that are passed to the host.
 
@@ -32,6 +32,7 @@ mod msgpack;
 mod native;
 mod numbers;
 mod patterns;
+mod programs;
 mod redis;
 mod registration;
 mod replies;
@@ -49,6 +50,7 @@ pub use command_arguments::CommandBuffer;
 pub use compiler::price as price_of_compiling;
 pub use float_format::print_double;
 use interpreter::Interpreter;
+pub use libraries::LoadCost;
 pub use numbers::{price_of_parsing, price_of_printing, print_round_trip};
 pub use shebang::{Flags, library_name, script_flags};
 
@@ -153,6 +155,13 @@ impl Engine {
     /// The text of the error reply.
     pub fn define(&self, library: Program, budget: &Budget) -> Result<Definitions, String> {
         self.with_interpreter(budget, |interpreter| interpreter.define(library))
+    }
+
+    /// Loads a library for calls, unless it is loaded already, and returns what that takes. It stays
+    /// loaded while the caller keeps its source, until a run [exhausts](Budget::is_exhausted) its
+    /// budget.
+    pub fn load_cost(&self, library: Program) -> LoadCost {
+        self.with_interpreter(&libraries::budget(), |interpreter| interpreter.load_cost(library))
     }
 
     /// Runs a script or a function, and appends one reply in the same encoding as the host's

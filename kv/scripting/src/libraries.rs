@@ -27,6 +27,29 @@ pub struct LoadedLibrary {
     pub definitions: Definitions,
     /// What each call pays, in steps.
     pub price: usize,
+    /// What the top level has taken.
+    pub cost: LoadCost,
+}
+
+/// What it takes to make a library ready for calls, and to keep it so. It depends only on the
+/// source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LoadCost {
+    /// The steps of compiling the source, and of running its top level.
+    pub steps: usize,
+    /// The memory of the code, and of what the top level creates, garbage included.
+    pub bytes: usize,
+}
+
+impl LoadCost {
+    /// The cost of finding out that a top level is too large to be cached.
+    pub(crate) const OF_ATTEMPT: LoadCost = LoadCost { steps: MAX_STEPS as usize, bytes: 0 };
+
+    /// Returns both costs together.
+    #[must_use]
+    pub fn plus(self, other: LoadCost) -> LoadCost {
+        LoadCost { steps: self.steps + other.steps, bytes: self.bytes + other.bytes }
+    }
 }
 
 /// Returns the budget for running a top level that is to be cached.
@@ -34,7 +57,15 @@ pub fn budget() -> Budget {
     Budget::for_level_14(MAX_STEPS, MAX_BYTES)
 }
 
-/// Returns the price per call, given what remains of [`budget`] after the top level has run.
-pub fn price(left: &Budget) -> usize {
-    ((MAX_STEPS - left.steps_left()) / PRICE_DIVISOR) as usize
+impl LoadedLibrary {
+    /// `steps_left` and `bytes_left` are what the top level has left of [`budget`].
+    pub fn new(
+        functions: RegistryKey,
+        definitions: Definitions,
+        (steps_left, bytes_left): (u32, usize),
+    ) -> LoadedLibrary {
+        let steps = MAX_STEPS - steps_left;
+        let cost = LoadCost { steps: steps as usize, bytes: MAX_BYTES - bytes_left };
+        LoadedLibrary { functions, definitions, price: (steps / PRICE_DIVISOR) as usize, cost }
+    }
 }

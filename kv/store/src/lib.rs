@@ -15,6 +15,7 @@
 //! 7. `state_machine`: entries, queries and snapshots;
 //! 8. `internals`: access for tests.
 
+mod backlog;
 pub mod capacity;
 pub mod commands;
 pub mod events;

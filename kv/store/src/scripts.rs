@@ -1,6 +1,7 @@
 //! The scripts and functions that a store keeps. They are replicated state.
 
 pub mod cache;
+pub mod engine;
 pub mod libraries;
 pub mod source;
 pub mod step_budget;

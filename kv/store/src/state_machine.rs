@@ -22,7 +22,7 @@ pub mod transactions;
 use machine::defrag::{Defragment, Pass};
 use machine::hooks::{Hosting, Scheduling};
 use machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
-use messages::{Level, LogTime};
+use messages::{Level, LogIndex, LogTime};
 
 use crate::commands::link::replicated_commands;
 use crate::commands::{databases, table};
@@ -46,6 +46,9 @@ use crate::users::{UserId, mirror, owner};
 /// it tells a follower which entry has the batch's writes.
 pub const REVISION: &[u8] = b"\x01\x0draft.revision";
 
+const OVERLOADED: &str =
+    "TRYAGAIN too much work was ahead of this write; not applied, safe to repeat";
+
 impl StateMachine for Store {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
         self.begin_request(at);
@@ -60,6 +63,10 @@ impl StateMachine for Store {
         owner::put(scope, &self.state.users, reply);
         self.begin_notifications(self.state.revision);
         let request = self.unwrap_signed(request);
+        // A staged request could not be submitted again, and only a few fit into the memory.
+        if self.request.is_admitted && self.state.backlog.is_excessive() && staged.is_none() {
+            self.request.is_overloaded |= command_kinds::may_be_slow(self.view(), &request);
+        }
         self.run_metered(command.len(), reply, |store, reply| match Transaction::of(&request) {
             Some(transaction) => {
                 store.request.allowance.is_in_transaction = true;
@@ -166,6 +173,10 @@ impl StateMachine for Store {
         self
     }
 
+    fn scheduling_mut(&mut self) -> &mut dyn Scheduling {
+        self
+    }
+
     fn hosting(&self) -> &dyn Hosting {
         self
     }
@@ -188,8 +199,13 @@ impl Scheduling for Store {
         command_kinds::has_script(command)
     }
 
-    fn is_refusal(&self, reply: &[u8]) -> bool {
-        command_kinds::is_refusal(reply)
+    fn hides_cost(&self, command: &[u8], reply: &[u8]) -> bool {
+        command_kinds::hides_cost(command, reply)
+    }
+
+    fn on_admitted_after(&mut self, applied: LogIndex) {
+        self.request.is_admitted = self.state.level >= Level::FIFTEENTH;
+        self.state.backlog.start_after(applied);
     }
 
     fn on_resumed(&self) {
@@ -303,6 +319,10 @@ impl Store {
         self.request.entry_meter.hold(size);
         self.record_memory_baseline();
         match self.view().check_batch() {
+            _ if self.request.is_overloaded => {
+                reply::error(reply, OVERLOADED);
+                Deferral::Overloaded.mark(self.state.level, reply);
+            }
             Ok(()) => run(self, reply),
             Err(refusal) => self.defer_to_next_batch(&refusal, reply),
         }
@@ -316,6 +336,10 @@ impl Store {
         self.remove_expired_fields(2 * self.request.deadlines_set);
         self.evict_after_request();
         self.update_read_tracking();
+        if self.request.is_admitted {
+            let steps = self.request.entry_meter.steps() as u64;
+            self.state.backlog.add(Applied::index_of(self.state.revision), steps);
+        }
         self.request.entry_meter.end_request(reply.len() - begin);
         self.request.is_applying = false;
     }

@@ -48,7 +48,8 @@ kinds! { Item {
     3 [] (OpenSession)
     4 [session, number] (QueryOutcome { session, number })
     5 [session] (CloseSession(session))
-    6 [node, incarnation, number, floor] (Origin(BatchOrigin { node, incarnation, batch_number: number, lowest_pending_batch: floor }))
+    6 [node, incarnation, number, floor; ahead]
+        (Origin(BatchOrigin { node, incarnation, batch_number: number, lowest_pending_batch: floor, entries_ahead: ahead }))
     7 [version] (RaiseApplicationVersion(version))
 } }
 

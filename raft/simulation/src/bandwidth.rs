@@ -120,6 +120,11 @@ pub(crate) fn pieces(envelopes: &[Envelope]) -> Vec<(Piece, usize)> {
 }
 
 impl Traffic {
+    /// Returns the bytes of entries that had to be sent so far, over all links.
+    pub(crate) fn entry_bytes(&self) -> u64 {
+        self.bytes.get("entries").map_or(0, |(needed, _)| *needed)
+    }
+
     /// Forgets what is on its way over these links. Their sender was told that the connection is lost,
     /// so it has to send that again.
     pub(crate) fn forget(&mut self, is_lost: impl Fn(LinkId) -> bool) {

@@ -217,6 +217,8 @@ pub(crate) const SERVED_BY_MAJORITY: &str = "served by a majority";
 pub(crate) const SERVED_BESIDE_SICK: &str = "served beside a sick minority";
 /// A write succeeded soon after a burst of load.
 pub(crate) const SERVED_AFTER_OVERLOAD: &str = "served after an overload";
+/// Most of what overloaded links carried was answered.
+pub(crate) const SERVED_DURING_OVERLOAD: &str = "served during an overload";
 /// A write whose client had given up was refused.
 pub(crate) const ABANDONED_REFUSED: &str = "abandoned write refused";
 /// A replacement served while its fenced twin kept running.

@@ -30,7 +30,7 @@ const OFFERS_TAKE_EFFECT: u64 = 15_000_000;
 /// Number of entries by which nodes are behind when requests pause for them.
 pub(crate) const FAR_BEHIND: u64 = 200;
 /// Size of an append that holds about one entry, in bytes.
-const ONE_ENTRY: usize = 200;
+pub(crate) const ONE_ENTRY: usize = 200;
 
 /// Maximum number of election timeouts until there is a leader.
 const TIMEOUTS_TO_ELECT: u64 = 10;

@@ -319,7 +319,7 @@ impl<M: StateMachine> Node<M> {
         if std::mem::take(&mut up.was_busy) {
             up.server.note_busy(Time(clock));
         }
-        up.server.discard_abandoned_writes(|token| {
+        up.server.check_waiting_writes(|token| {
             up.waiting.get(&token).copied().is_some_and(is_abandoned)
         });
         turn::take(&mut up.server, &mut edges, &mut Vec::new())?;

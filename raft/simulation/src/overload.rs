@@ -1,5 +1,6 @@
 //! Bursts of load on equal, healthy hosts, from clients that give up and retry. Load alone must never
-//! change the term, and a light client must be served soon after each burst.
+//! change the term, and a light client must be served soon after each burst. While the links are
+//! overloaded, most of what they carry must be answered.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,8 @@ use states::random::SplitMix64;
 
 use crate::checks::Violation;
 use crate::clients::{PendingBatch, check_outcome};
-use crate::coverage::{ABANDONED_REFUSED, SERVED_AFTER_OVERLOAD};
-use crate::final_recovery::SETTLE_TIMEOUT;
+use crate::coverage::{ABANDONED_REFUSED, SERVED_AFTER_OVERLOAD, SERVED_DURING_OVERLOAD};
+use crate::final_recovery::{ONE_ENTRY, SETTLE_TIMEOUT};
 use crate::node::Node;
 use crate::settings::Conditions;
 use crate::workload::Workload;
@@ -19,6 +20,14 @@ use crate::world::{Event, World};
 
 /// Time after a burst within which a write must succeed, in microseconds.
 const RECOVERY: u64 = 5_000_000;
+/// Time in which admission adapts to a sustained overload once the first writes have drained, and
+/// the time for which its rate is measured then, in microseconds.
+const SUSTAINED: u64 = 10_000_000;
+/// Number of clients in a sustained overload, and in a burst.
+const CLIENTS: usize = 120;
+const BURST_CLIENTS: usize = 40;
+/// About the size of an entry with one command, without its padding.
+const ENTRY_BYTES: u64 = 180;
 /// Abandoned batches are numbered like clients, from here on.
 const FIRST_ABANDONED: usize = usize::MAX / 2;
 
@@ -38,11 +47,15 @@ impl Conditions {
         self.scenario.bandwidth =
             random.random_bool(0.5).then(|| random.random_range(1_000..5_000));
         self.scenario.forward_window = Some(random.random_range(300..1_500));
-        (self.nodes, self.clients) = ([3, 3, 5][random.random_range(0..3)], 40);
+        (self.nodes, self.clients) = ([3, 3, 5][random.random_range(0..3)], BURST_CLIENTS);
         (self.batch, self.apply_budget, self.waiting_bytes, self.sessions) = (1, 1, 1 << 20, 0);
         (self.loss, self.duplication, self.earlier_incarnations) = (0, 0, 0);
         (self.reorder, self.clock_drift, self.crash_in_start) = (false, 0, 0);
         (self.window, self.snapshot_bytes) = (16, 1 << 20);
+        if self.scenario.bandwidth.is_some() {
+            // Appends are scaled down as the commands are.
+            (self.clients, self.append_bytes) = (CLIENTS, ONE_ENTRY);
+        }
         (self.transfers, self.leases, self.stale) = (false, false, 0);
     }
 }
@@ -55,6 +68,9 @@ impl<W: Workload> World<W> {
         self.await_leader()?;
         self.await_all_counting()?;
         let term = self.await_leader()?;
+        if self.conditions.scenario.bandwidth.is_some() {
+            self.overload_links()?;
+        }
         loop {
             self.run_burst()?;
             let later = self.await_leader()?;
@@ -69,6 +85,34 @@ impl<W: Workload> World<W> {
         }
     }
 
+    /// Lets patient clients keep more writes in flight than the links carry within a timeout.
+    fn overload_links(&mut self) -> Result<(), Violation> {
+        let (padding, rate) = (self.thief.random_range(200..600), self.thief.random_range(5..25));
+        let limit = rate * (padding + ENTRY_BYTES);
+        let bandwidth = self.conditions.scenario.bandwidth.replace(limit);
+        (self.clients.padding, self.clients.only_writes) = (padding as usize, true);
+        self.clients.active = self.conditions.clients;
+        self.trace(|| format!("a sustained overload of links that carry {rate} writes a second"));
+        self.resume_requests();
+        self.run_until(self.conditions.clients as u64 * 1_000_000 / rate + SUSTAINED, |_| false)?;
+        let totals = |world: &World<W>| {
+            [world.clients.answered_writes, world.checks.committed(), world.traffic.entry_bytes()]
+        };
+        let before = totals(self);
+        self.run_until(SUSTAINED, |_| false)?;
+        let [answered, committed, bytes] = std::array::from_fn(|it| totals(self)[it] - before[it]);
+        let capacity = (self.conditions.nodes as u64 - 1) * limit * SUSTAINED / 1_000_000;
+        let percent = 100 * answered * bytes / (committed * capacity).max(1);
+        // Each node always admits one write. If those alone take long, some of them time out.
+        let is_very_slow = rate < 3 * self.conditions.nodes as u64;
+        if percent < if is_very_slow { 25 } else { 60 } {
+            return Err(format!("liveness: answered writes use {percent} % of overloaded links"));
+        }
+        (self.conditions.scenario.bandwidth, self.clients.only_writes) = (bandwidth, false);
+        self.report.coverage.add_extra(SERVED_DURING_OVERLOAD);
+        Ok(())
+    }
+
     fn run_burst(&mut self) -> Result<(), Violation> {
         let (random, has_slow_links) =
             (&mut self.thief, self.conditions.scenario.bandwidth.is_some());
@@ -77,7 +121,7 @@ impl<W: Workload> World<W> {
         self.impatience.patience =
             random.random_bool(0.6).then(|| random.random_range(500_000..2_000_000));
         let length = random.random_range(3_000_000..10_000_000);
-        self.clients.active = self.conditions.clients;
+        self.clients.active = BURST_CLIENTS;
         self.trace(|| format!("a burst of commands that take {} µs", self.clients.cost));
         self.report.faults.add_extra("burst of load");
         self.resume_requests();

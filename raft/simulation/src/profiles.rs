@@ -226,7 +226,9 @@ impl Profile {
             Profile::Lists => &[QUARANTINED],
             Profile::SmallMtu | Profile::SlowDisks => &[SERVED_BY_MAJORITY],
             Profile::SickMinority | Profile::SickWitness => &[SERVED_BESIDE_SICK],
-            Profile::Overload => &[SERVED_AFTER_OVERLOAD, ABANDONED_REFUSED],
+            Profile::Overload => {
+                &[SERVED_AFTER_OVERLOAD, SERVED_DURING_OVERLOAD, ABANDONED_REFUSED]
+            }
             Profile::OldHosts => &[SERVED_BESIDE_TWIN],
             Profile::Renewals => &[JOINED, REMOVED],
             Profile::Sites => &[crate::sites::TAKEN_OVER],

@@ -1,6 +1,7 @@
 //! What the store and the library's adapters tell a node beyond [`StateMachine`]. A machine of an
 //! application needs none of this. A machine that wraps another passes each group on as a whole.
 
+use messages::LogIndex;
 use messages::field_hashes::{FieldHashes, FieldPath, hash_bytes};
 
 use crate::{Applied, StateMachine, defrag, typed};
@@ -33,11 +34,16 @@ pub trait Scheduling {
         false
     }
 
-    /// Returns whether a reply says that its command was refused before it did its work. The time
-    /// of a refused script does not make its [kind](Self::command_kind) count as quick.
-    fn is_refusal(&self, _reply: &[u8]) -> bool {
+    /// Returns whether a command was refused before it did the work for which it is known. Its time
+    /// then does not make its [kind](Self::command_kind) count as quick.
+    fn hides_cost(&self, _command: &[u8], _reply: &[u8]) -> bool {
         false
     }
+
+    /// Called on every node before the commands of a client's batch, with the index that the leader
+    /// had applied when it admitted the batch. A machine that counts its work deterministically can
+    /// refuse commands that have waited behind too much of it.
+    fn on_admitted_after(&mut self, _applied: LogIndex) {}
 
     /// Called when the node resumes a log entry or an atomic batch of reads that it had paused
     /// partway through to do other work.

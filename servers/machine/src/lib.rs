@@ -204,6 +204,11 @@ pub trait StateMachine: Send {
         &()
     }
 
+    /// Like [`scheduling`](Self::scheduling), but mutable.
+    fn scheduling_mut(&mut self) -> &mut dyn Scheduling {
+        Box::leak(Box::new(())) // allocates nothing
+    }
+
     /// Returns the hooks by which this machine takes part in its node's upkeep.
     fn hosting(&self) -> &dyn Hosting {
         &()

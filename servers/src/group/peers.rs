@@ -158,7 +158,8 @@ impl Peers {
         self.newest_copy(peer).is_some_and(|newest| newest.revoked_below > 0)
     }
 
-    /// Returns whether the sender of a batch has revoked the copy with this number.
+    /// Returns whether the sender of a batch has revoked the copy with this number. Its client's next
+    /// write may then be in the log already.
     pub fn is_revoked(&self, origin: &BatchOrigin, number: u64) -> bool {
         self.newest_copy(origin.node).is_some_and(|newest| {
             (origin.incarnation, number) < (newest.incarnation, newest.revoked_below)

@@ -144,7 +144,7 @@ impl<M: StateMachine> Server<M> {
         replica.set_campaigning_disabled(checks.own().is_wrong_or_suspect());
         let mut server = Server {
             requests: RequestTables::new(&settings, replica.config.heartbeat),
-            admission: Admission::new(settings.client_timeout),
+            admission: Admission::new(settings.client_timeout, replica.config.append_bytes),
             raft: Raft::new(replica, now, wall_time),
             applier,
             startup_log_replay: Replay::new(settings.resident_bytes),
@@ -196,7 +196,10 @@ impl<M: StateMachine> Server<M> {
         self.propose_due_timer_command();
         self.advance_admin();
         self.health.handshake.advance(view!(self), self.applier.level());
-        self.announce_slow_commits();
+        if self.admission.has_slow_entries() {
+            // Otherwise the followers would begin to apply them only when the next entries arrive.
+            self.raft.announce_commit();
+        }
         let effects = self.raft.finish_turn();
         self.perform_effects(effects);
         self.leadership.trials.count_committed(committed_before, &self.raft);
@@ -240,10 +243,12 @@ impl<M: StateMachine> Server<M> {
         let commit = self.checks.digests.apply_limit(self.last_applicable_index());
         let budget = self.settings.apply_budget;
         let now = self.time_for_reads();
-        self.note_waiting_unknown();
+        if let Some(costs) = &mut self.applier.costs {
+            costs.set_waiting_unknown(self.admission.has_waiting_unknown(), self.now);
+        }
         let log = self.raft.replica.log();
         let results = self.applier.apply(log, &self.requests.pending, commit, budget, now);
-        self.release_applied_work();
+        self.requests.place_again |= self.admission.on_applied(self.applier.applied());
         publish_outcomes(view!(self), &mut self.applier, &mut self.outbox);
         for finished in results {
             self.on_apply_result(finished);

@@ -102,6 +102,8 @@ pub struct PollInputs {
     pub unresponsive_leader: Option<NodeId>,
     /// Why writes have lately had to wait outside the log, if they have.
     pub overload: Option<Overload>,
+    /// Until when this node or a voter was last too busy for a turn, plus an election timeout.
+    pub busy_until: Time,
     /// The members that refuse clients.
     pub refusing_clients: Vec<(NodeId, AccessMismatch)>,
     /// What is known of a witness.
@@ -197,6 +199,7 @@ impl PollInputs {
             yields: replica.is_in_election_backoff(server.now()),
             unresponsive_leader: server.unresponsive_leader(),
             overload: server.overload(),
+            busy_until: server.busy_until(),
             refusing_clients: server.members().refusing_members().to_vec(),
             witness: WitnessFacts {
                 roles: Arc::clone(replica.log().roles()),

@@ -24,8 +24,9 @@ const BIND_ATTEMPTS: u32 = 50;
 const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Pause between two later attempts to look up a name.
 const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Number of connections that may wait to be accepted, as in the standard library.
-const BACKLOG: i32 = 128;
+/// Number of connections that may wait to be accepted, as many as in Redis. Further ones are
+/// delayed by a second or more, for example while a script runs.
+const BACKLOG: i32 = 511;
 
 /// A function that sets options on a listening socket; accepted connections inherit them.
 pub type ConfigureSocket = fn(&net::TcpListener) -> io::Result<()>;

@@ -326,7 +326,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             }
         }
         *server.change_feed_buffer_mut() = Some(Vec::new());
-        server.discard_abandoned_writes(|token| self.reply_channels.have_callers_left(token));
+        server.check_waiting_writes(|token| self.reply_channels.have_callers_left(token));
         let (waiting, failure_detector) = (&mut self.reply_channels, &mut self.failure_detector);
         let incarnation = server.incarnation();
         let mut inputs = RealTurnInputs {

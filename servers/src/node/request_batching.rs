@@ -26,7 +26,7 @@ const MAX_SPREAD: Micros = Micros(10_000);
 pub struct HangUp(Arc<AtomicBool>);
 
 impl HangUp {
-    /// Allows the node to refuse the client's writes that overload has delayed.
+    /// Lets other writes pass those of this client under overload.
     pub fn raise(&self) {
         self.0.store(true, Relaxed);
     }

@@ -297,7 +297,8 @@ fn members(choices: &mut Choices) -> Membership {
 /// Where a batch comes from: one of the first nodes, and near numbers, so that some come twice.
 fn origin(length: u64) -> BatchOrigin {
     let (node, incarnation) = (NodeId(1 + length % 3), Boot(1 + length % 2));
-    BatchOrigin { node, incarnation, batch_number: length % 8, lowest_pending_batch: length % 4 }
+    let (batch_number, lowest_pending_batch) = (length % 8, length % 4);
+    BatchOrigin { node, incarnation, batch_number, lowest_pending_batch, entries_ahead: length % 3 }
 }
 
 /// An item of an entry, rarely one of a session.

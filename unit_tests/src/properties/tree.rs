@@ -221,7 +221,11 @@ fn item(item: &Item) -> Tree {
             incarnation,
             batch_number: number,
             lowest_pending_batch: floor,
-        }) => kind(6, [Number(node.0), Number(incarnation.0), Number(*number), Number(*floor)]),
+            entries_ahead: ahead,
+        }) => {
+            let short = kind(6, [node.0, incarnation.0, *number, *floor].map(Number));
+            extended(short, *ahead > 0, [Number(*ahead)])
+        }
     }
 }
 

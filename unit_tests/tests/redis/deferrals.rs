@@ -1,5 +1,7 @@
 //! Requests that the store defers are submitted again, and no others.
 
+use std::time::Duration;
+
 use servers::group::api::Outcome;
 
 use crate::resp_server::{open, pipeline, request};
@@ -116,4 +118,20 @@ fn a_blocking_command_waits_also_behind_reads_that_a_write_has_overtaken() {
     await_sleepers(&server, 1);
     server.connect().call("rpush q job");
     assert_eq!(next(&mut client), "*2 $1 q $3 job");
+}
+
+#[test]
+fn a_write_behind_too_much_work_is_submitted_again_within_its_first_timeout() {
+    let deferred =
+        || Outcome::Done { replies: vec![b"-TRYAGAIN\r\n\x03"[..].into()], position: None };
+    let server = open(|_| {});
+    server.script.outcomes.lock().unwrap().extend([deferred(), deferred()]);
+    assert_eq!(server.connect().text("incr n"), ":1\r\n");
+    let arrivals = Vec::from_iter(server.batches().iter().map(|batch| batch.arrived));
+    assert_eq!(arrivals, [arrivals[0]; 3]);
+
+    let server = open(|settings| settings.client_timeout = Duration::ZERO);
+    server.script.outcomes.lock().unwrap().push_back(deferred());
+    assert!(server.connect().text("incr n").starts_with("-TRYAGAIN too many writes wait"));
+    assert_eq!(server.batches().len(), 1);
 }

@@ -22,6 +22,7 @@ mod random_streams;
 mod random_transactions;
 mod redis;
 mod replication;
+mod resends;
 mod resp_server;
 mod scripts;
 mod sessions;

@@ -165,7 +165,7 @@ fn errors_promise_what_the_outcome_is() {
     let stopped = "-CLUSTERDOWN node is stopping; not applied, safe to repeat|";
     let known = "-UNCERTAIN INCR at 5@3 may or may not be applied; read the key before repeating|";
     let unknown = "-UNCERTAIN INCR may or may not be applied; read the key before repeating|";
-    let unread = "-TRYAGAIN not read, safe to repeat; \
+    let unread = "-ERR not read, safe to repeat; \
                   the writes sent with it may or may not be applied|";
     let position = Some(LogPosition::new(5, 3));
     for (outcome, write, read) in [
@@ -187,7 +187,8 @@ fn the_time_behind_an_earlier_batch_counts_only_if_that_was_not_served() {
     for refusal in [None, Some(Outcome::Busy)] {
         let (server, is_refused) = (open(|_| {}), refusal.is_some());
         let mut client = server.connect();
-        client.send(&pipeline("get hold"));
+        // If the first reply were a refusal, the connection would close.
+        client.send(&pipeline("ping\nget hold"));
         server.await_batches(1);
         client.send(&pipeline("get a"));
         let wait = Duration::from_millis(200);
@@ -196,8 +197,7 @@ fn the_time_behind_an_earlier_batch_counts_only_if_that_was_not_served() {
         server.script.outcomes.lock().unwrap().extend(refusal);
         let released = clock();
         server.script.hold.add_permits(1);
-        client.reply();
-        client.reply();
+        (0..3).for_each(|_| drop(client.reply()));
         assert_eq!(server.batches()[1].arrived < released, is_refused);
     }
 }

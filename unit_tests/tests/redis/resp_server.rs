@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Once, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
@@ -52,6 +52,8 @@ fn wall() -> WallTime {
 pub struct Script {
     /// Outcomes of the next batches, which are then not executed.
     pub outcomes: Mutex<VecDeque<Outcome>>,
+    /// Number of batches that are executed before `outcomes` is used.
+    pub passes_before_outcomes: AtomicUsize,
     /// Results of the next requests for a snapshot, instead of the default one.
     pub snapshots: Mutex<VecDeque<Result<Snapshot, SnapshotError>>>,
     /// All batches so far.
@@ -98,7 +100,10 @@ impl Backend for Fake {
         if batch.operations.iter().any(names_hold) {
             self.script.hold.acquire().await.expect("open").forget();
         }
-        if let Some(outcome) = self.script.outcomes.lock().unwrap().pop_front() {
+        let passed = self.script.batches.lock().unwrap().len() - 1;
+        if passed >= self.script.passes_before_outcomes.load(Ordering::SeqCst)
+            && let Some(outcome) = self.script.outcomes.lock().unwrap().pop_front()
+        {
             return outcome;
         }
         if commands == 0 && self.script.is_deaf.load(Ordering::SeqCst) {
@@ -299,6 +304,7 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         port,
         max_request: 1 << 20,
         max_clients: 100,
+        client_timeout: TIMEOUT,
         write_stall_timeout: Duration::from_secs(30),
         access: Access::default(),
         unavailable: Unavailable::ClusterDown,
@@ -309,6 +315,7 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
     adjust(&mut settings);
     let script = Arc::new(Script {
         outcomes: Mutex::default(),
+        passes_before_outcomes: AtomicUsize::new(0),
         snapshots: Mutex::default(),
         batches: Mutex::default(),
         hold: Semaphore::new(0),
@@ -340,7 +347,7 @@ fn run(
     local.block_on(&runtime, async {
         let listener = TcpListener::from_std(listener).expect("a listener");
         let mut store = Store::new();
-        let server = Rc::new(RedisServer::new(settings).with_events(store.events(), TIMEOUT));
+        let server = Rc::new(RedisServer::new(settings).with_events(store.events()));
         store.raise_level(level);
         let fake = Rc::new(Fake {
             store: RefCell::new(store),

@@ -361,7 +361,7 @@ fn outcomes_that_nobody_knows_name_session_and_number() {
         "-UNCERTAIN INCR at 5@3 may or may not be applied, as number 7 of session 1024;",
         "-UNCERTAIN RAFT.OUTCOME at 5@3 of number 7 of session 1024 ",
         "-UNCERTAIN RAFT.SESSION OPEN at 5@3 ",
-        "-TRYAGAIN not read, safe to repeat",
+        "-ERR not read, safe to repeat",
     ];
     for (got, begin) in got.iter().zip(begins) {
         assert!(got.starts_with(begin), "{got} instead of {begin}");

@@ -430,7 +430,7 @@ fn one_error_is_said_for_all_of_a_transaction_which_is_over_then() {
                      nodes heard: 1 of 3|";
     let busy = "-TRYAGAIN too many writes wait; not applied, safe to repeat|";
     let known = "-UNCERTAIN EXEC at 5@3 may or may not be applied; read the key before repeating|";
-    let unread = "-TRYAGAIN not read, safe to repeat; \
+    let unread = "-ERR not read, safe to repeat; \
                   the writes sent with it may or may not be applied|";
     let garbled = || Outcome::Done { replies: vec![Bytes::from_static(b"*9\r\n")], position };
     for (outcome, write, read) in [
@@ -457,16 +457,18 @@ fn one_error_is_said_for_all_of_a_transaction_which_is_over_then() {
 fn a_watch_that_fails_lets_no_transaction_through() {
     let server = open(|_| {});
     let mut client = server.connect();
-    for outcome in [Outcome::Busy, Outcome::Done { replies: Vec::new(), position: None }] {
+    let unanswered = Outcome::Done { replies: Vec::new(), position: None };
+    for (outcome, code) in [(Outcome::Busy, "-TRYAGAIN "), (unanswered, "-ERR not read")] {
         server.script.outcomes.lock().unwrap().push_back(outcome);
-        let got = replies(&mut client, "watch a\nmulti\nset a 1\nclient setname x\nexec");
-        assert!(got[0].starts_with("-TRYAGAIN "), "{}", got[0]);
-        assert_eq!(got[4], "*-1|");
+        assert!(client.text("watch a").starts_with(code));
+        let got = replies(&mut client, "multi\nset a 1\nclient setname x\nexec");
+        assert_eq!(got[3], "*-1|");
         assert_eq!(replies(&mut client, "get a\nclient getname"), ["$-1|", "$-1|"]);
     }
     server.script.outcomes.lock().unwrap().push_back(Outcome::Busy);
-    let got = replies(&mut client, "watch a\nunwatch\nmulti\nset a 1\nexec");
-    assert_eq!(got[1..], ["+OK|", "+OK|", "+QUEUED|", "*1|+OK|"]);
+    client.call("watch a");
+    let got = replies(&mut client, "unwatch\nmulti\nset a 1\nexec");
+    assert_eq!(got, ["+OK|", "+OK|", "+QUEUED|", "*1|+OK|"]);
 }
 
 #[test]

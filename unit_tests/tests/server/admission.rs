@@ -63,8 +63,8 @@ impl Scheduling for Sleeper {
         command.starts_with(b"eval")
     }
 
-    fn is_refusal(&self, reply: &[u8]) -> bool {
-        reply.ends_with(b" refused")
+    fn hides_cost(&self, command: &[u8], reply: &[u8]) -> bool {
+        self.runs_script(command) && reply.ends_with(b" refused")
     }
 }
 
@@ -210,7 +210,7 @@ fn the_writes_of_a_node_that_revokes_nothing_are_appended_in_order() {
 }
 
 #[test]
-fn a_quick_refusal_makes_a_kind_light_unless_it_is_a_script() {
+fn a_quick_refusal_makes_a_kind_light_unless_it_hides_the_cost() {
     let refused = "eval 0 refused";
     for (known, admitted) in [
         (&[refused][..], 1),
@@ -274,27 +274,87 @@ fn a_write_that_times_out_before_admission_is_refused_and_never_applied() {
 }
 
 #[test]
-fn only_writes_that_overload_has_delayed_are_discarded_when_their_clients_leave() {
-    for (text, waited, applied) in [("slow 900", 200, 1), ("slow 900", 0, 5), ("new 0", 200, 5)] {
+fn a_waiting_write_is_applied_although_its_client_has_left() {
+    for (text, waited) in [("slow 900", 200), ("slow 900", 0), ("new 0", 200)] {
         let mut cluster = stalled_after(&["slow 900", "quick 0"]);
         burst(&mut cluster, 1, text, 5);
         cluster.run_for(waited);
-        cluster.server_mut(1).discard_abandoned_writes(|_| true);
-        let overload = (applied == 1).then_some(Overload::Applying);
-        assert_eq!(cluster.server(1).overload(), overload);
+        cluster.server_mut(1).check_waiting_writes(|_| true);
+        assert_eq!(cluster.server(1).overload(), (waited > 0).then_some(Overload::Applying));
         resume(&mut cluster);
-        assert_eq!(cluster.machine(1).0.len(), 2 + applied, "{text} after {waited} ms");
+        assert_eq!(cluster.machine(1).0.len(), 7, "{text} after {waited} ms");
     }
 }
 
 #[test]
-fn the_newest_writes_go_first_once_clients_give_up() {
+fn a_busy_node_extends_the_wait_only_for_clients_that_are_still_there() {
     let mut cluster = stalled_after(&["slow 900"]);
-    let (_, tokens) = burst(&mut cluster, 1, "slow 900", 4);
-    cluster.run_for(200);
-    cluster.server_mut(1).discard_abandoned_writes(|token| token == tokens[1]);
+    let (_, tokens) = burst(&mut cluster, 1, "slow 900", 3);
+    cluster.run_for(2_400);
+    cluster.server_mut(1).check_waiting_writes(|token| token == tokens[1]);
+    let now = cluster.now();
+    cluster.server_mut(1).note_busy(now);
+    cluster.run_for(120);
+    assert_eq!([1, 2].map(|it| cluster.outcome(tokens[it])), [Some(&Outcome::Busy), None]);
+}
+
+#[test]
+fn a_client_that_gives_up_lets_only_a_few_of_the_newest_writes_go_first() {
+    let mut cluster = stalled_after(&["slow 900"]);
+    let (_, tokens) = burst(&mut cluster, 1, "slow 900", 8);
+    for _ in 0..2 {
+        cluster.run_for(200);
+        cluster.server_mut(1).check_waiting_writes(|token| token == tokens[1]);
+    }
     resume(&mut cluster);
-    assert_eq!(cluster.machine(1).0[1..], ["slow 900 0", "slow 900 3", "slow 900 2"]);
+    let expected = [0, 7, 6, 5, 4, 1, 2, 3].map(|number| format!("slow 900 {number}"));
+    assert_eq!(cluster.machine(1).0[1..], expected);
+}
+
+/// Lets one round of writes through the disks, as over a link with a long round trip.
+fn run_one_round(cluster: &mut Cluster<Sleeper>) {
+    (1..=3).for_each(|node| cluster.complete_writes(node));
+    cluster.run_for(20);
+}
+
+#[test]
+fn distinct_scripts_fill_a_budget_within_a_few_round_trips() {
+    for (millis, rounds, applied) in [(0, 7, 127), (3, 7, 96), (40, 7, 13)] {
+        let mut cluster = stalled_after(&[]);
+        for number in 0..200 {
+            cluster.submit(1, vec![command(&format!("eval{number} {millis}"))]);
+        }
+        cluster.run_for(0);
+        (0..rounds).for_each(|_| run_one_round(&mut cluster));
+        assert_eq!(cluster.machine(1).0.len(), applied, "scripts of {millis} ms");
+    }
+}
+
+#[test]
+fn bytes_are_limited_from_a_timeout_until_nothing_has_waited_for_a_while() {
+    let large = format!("set 0 {}", "x".repeat(40_000));
+    for node in [1, 2] {
+        let mut cluster = stalled_after(&["set 0", &large]);
+        let late = cluster.submit_late(node, 2_490, vec![command(&large)]);
+        cluster.run_for(20);
+        assert!(matches!(cluster.outcome(late), Some(Outcome::Uncertain { .. })));
+        let (appended, tokens) = burst(&mut cluster, node, &large, 20);
+        assert_eq!(appended, 2);
+        assert_eq!(burst(&mut cluster, node, "set 0", 50).0, 50, "small writes pass");
+        cluster.run_for(200);
+        cluster.server_mut(node).check_waiting_writes(|_| false);
+        assert_eq!(cluster.server(node).overload(), Some(Overload::Replicating));
+
+        resume(&mut cluster);
+        assert!(tokens.iter().all(|token| is_done(&cluster, *token)));
+        cluster.slow_disks(&[1, 2, 3]);
+        assert_eq!(burst(&mut cluster, node, &large, 30).0, 22, "as many more as have succeeded");
+
+        resume(&mut cluster);
+        cluster.run_for(2_500);
+        cluster.slow_disks(&[1, 2, 3]);
+        assert_eq!(burst(&mut cluster, node, &large, 30).0, 30);
+    }
 }
 
 #[test]

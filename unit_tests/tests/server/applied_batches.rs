@@ -9,6 +9,7 @@ fn origin(incarnation: u64, number: u64, floor: u64) -> BatchOrigin {
         incarnation: Boot(incarnation),
         batch_number: number,
         lowest_pending_batch: floor,
+        entries_ahead: 0,
     }
 }
 

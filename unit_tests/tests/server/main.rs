@@ -6,6 +6,7 @@ mod admin_requests;
 mod admission;
 mod alarm;
 mod applied_batches;
+mod backlog;
 mod batching;
 mod bench;
 mod bootstrap;

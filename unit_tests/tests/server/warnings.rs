@@ -623,6 +623,16 @@ fn what_comes_from_outside_stays_on_its_line() {
 }
 
 #[test]
+fn replies_that_slow_commands_have_delayed_are_no_distance() {
+    let mut scene = Scene::leader();
+    for peer in [SECOND, THIRD] {
+        scene.facts_of(peer).round_trips = Some(RoundTrips { count: 1, least: Micros(430_000) });
+    }
+    scene.facts.busy_until = Time(3_600_000_000);
+    scene.is_quiet(20);
+}
+
+#[test]
 fn a_distant_majority_is_told_with_the_values_to_set() {
     let lasting = |millis: u64| Some(RoundTrips { count: 1, least: Micros(millis * 1_000) });
     let mut scene = Scene::leader();

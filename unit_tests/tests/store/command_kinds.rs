@@ -57,7 +57,7 @@ fn only_requests_that_did_not_run_count_as_refused() {
     {
         let (command, mut reply) = (encoded(request), Vec::new());
         store.apply(Applied { index: LogIndex(1), place, time: LogTime(1) }, &command, &mut reply);
-        let found = (store.runs_script(&command), store.is_refusal(&reply));
+        let found = (store.runs_script(&command), store.hides_cost(&command, &reply));
         assert_eq!(found, (is_script, is_refused), "{request}: {}", reply.escape_ascii());
     }
 }

@@ -189,3 +189,12 @@ fn strings_grow_in_place_up_to_their_limit() {
         assert!(is_reply(&replied, reply), "{line}: {replied}");
     }
 }
+
+#[test]
+fn each_read_only_script_of_a_batch_draws_its_own_numbers() {
+    let (store, mut replies) = (upgraded(Store::new()), Vec::new());
+    for _ in 0..200 {
+        store.query(&request("eval_ro return(math.random(1e9)) 0"), &mut replies);
+    }
+    assert_eq!(BTreeSet::from_iter(String::from_utf8(replies).unwrap().lines()).len(), 200);
+}

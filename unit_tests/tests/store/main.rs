@@ -19,6 +19,7 @@ mod hot_keys;
 mod hubs;
 mod hyperloglog;
 mod keyspace;
+mod library_limits;
 mod limits;
 mod link;
 mod memory;

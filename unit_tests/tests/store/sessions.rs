@@ -628,6 +628,7 @@ fn a_late_copy_of_an_earlier_start_has_no_effect() {
             incarnation: Boot(incarnation),
             batch_number: number,
             lowest_pending_batch: 1,
+            entries_ahead: 0,
         })
     };
     assert!(admit(7, 5));

@@ -2,7 +2,6 @@
 //! `tests/frozen`, as Rust has them.
 
 use std::fmt::Debug;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -197,6 +196,18 @@ fn append_entries(entries: Vec<Entry>) -> Message {
     Message::AppendEntries(AppendEntries { previous, entries, commit: LogIndex(69_998) })
 }
 
+fn origin(entries_ahead: u64) -> Item {
+    let (node, incarnation) = (NodeId(300), Boot(70_000));
+    let (batch_number, lowest_pending_batch) = (9, 8);
+    Item::Origin(BatchOrigin {
+        node,
+        incarnation,
+        batch_number,
+        lowest_pending_batch,
+        entries_ahead,
+    })
+}
+
 fn mismatched() -> AppendOutcome {
     let try_at = LogPosition::new(60_000, 2);
     AppendOutcome::Mismatched { rejected: LogIndex(70_000), try_at }
@@ -257,15 +268,7 @@ fn entry_cases() -> Vec<Case> {
             Item::QueryOutcome { session: SessionId(1024), number: CommandNumber(1) },
         ),
         case("item/close_session", Item::CloseSession(SessionId(70_000 * 1024 + 3))),
-        case(
-            "item/origin",
-            Item::Origin(BatchOrigin {
-                node: NodeId(300),
-                incarnation: Boot(70_000),
-                batch_number: 9,
-                lowest_pending_batch: 8,
-            }),
-        ),
+        case("item/origin", origin(0)),
         case("entry/blank", entry_no_op()),
         case("entry/command", entry_command()),
     ]
@@ -529,6 +532,7 @@ fn fencing_cases() -> Vec<Case> {
             })
         }),
         case("item/version", Item::RaiseApplicationVersion(300)),
+        case("item/origin/ahead", origin(200)),
         case("snapshot_meta/fenced", meta),
         case(
             "message/stamped",

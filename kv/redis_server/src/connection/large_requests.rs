@@ -61,7 +61,10 @@ impl<B: Backend> Connection<B> {
             (self.requests.changes_users(), oneshot::channel());
         let transfer = Transfer { server, backend, changes_users, client, reserved: None };
         tokio::task::spawn_local(transfer.run(batch.operations, large));
-        Ok(self.read_ahead_until(outcome).await?.unwrap_or(UNKNOWN_OUTCOME))
+        let (outcome, is_refused) =
+            self.read_ahead_until(outcome).await?.unwrap_or((UNKNOWN_OUTCOME, false));
+        self.resends.is_large_request_refused = is_refused;
+        Ok(outcome)
     }
 }
 
@@ -91,45 +94,46 @@ struct Transfer<B> {
     /// Whether the request changes users. A starting node scans its log for such requests, so they
     /// must not be split.
     changes_users: bool,
-    client: oneshot::Sender<Outcome>,
+    /// Gets the outcome, and whether its replies are the transfer's own refusal.
+    client: oneshot::Sender<(Outcome, bool)>,
     /// The ID of the staging reservation that the store may still hold for the request.
     reserved: Option<u64>,
 }
 
 impl<B: Backend> Transfer<B> {
     async fn run(mut self, operations: Vec<Operation>, large: (usize, Bytes)) {
+        let count = operations.len();
+        let refused = |error: Vec<u8>| {
+            (Outcome::Done { replies: vec![error.into(); count], position: None }, true)
+        };
         let outcome = self.outcome(operations, large).await;
-        _ = self.client.send(outcome);
+        _ = self.client.send(outcome.map_or_else(refused, |it| (it, false)));
         if let Some(id) = self.reserved {
             release(&self.server, &*self.backend, id).await;
         }
     }
 
-    /// Runs the transfer, and turns any refusal into the outcome that the client gets.
+    /// Runs the transfer. Returns the outcome that the client gets, or the error for a refusal.
     async fn outcome(
         &mut self,
         operations: Vec<Operation>,
         (index, request): (usize, Bytes),
-    ) -> Outcome {
-        let count = operations.len();
+    ) -> Result<Outcome, Vec<u8>> {
         let lookup = match operations[index] {
             Operation::Session { session, number, .. } => {
                 Some(Operation::Outcome { session, number })
             }
             _ => None,
         };
-        let refused =
-            |error: Vec<u8>| Outcome::Done { replies: vec![error.into(); count], position: None };
         match (self.submit(operations.clone(), index, request).await, lookup) {
-            (Ok(outcome @ (Outcome::Done { .. } | Outcome::Uncertain { .. })), _) => outcome,
-            (Ok(outcome) | Err(Refusal::Outcome(outcome)), None) => outcome,
-            (Err(Refusal::Error(error)), None) => refused(error),
-            (Err(Refusal::Error(error)), Some(lookup)) if !error.starts_with(b"-TRYAGAIN") => self
-                .look_up_outcome(operations, index, lookup)
-                .await
-                .unwrap_or_else(|| refused(error)),
+            (Ok(outcome @ (Outcome::Done { .. } | Outcome::Uncertain { .. })), _) => Ok(outcome),
+            (Ok(outcome) | Err(Refusal::Outcome(outcome)), None) => Ok(outcome),
+            (Err(Refusal::Error(error)), None) => Err(error),
+            (Err(Refusal::Error(error)), Some(lookup)) if !error.starts_with(b"-TRYAGAIN") => {
+                self.look_up_outcome(operations, index, lookup).await.ok_or(error)
+            }
             // A lookup would close the command number, which the client needs for its retry.
-            (_, Some(_)) => UNKNOWN_OUTCOME,
+            (_, Some(_)) => Ok(UNKNOWN_OUTCOME),
         }
     }
 

@@ -178,6 +178,11 @@ impl Pipeline {
         self.shared_write.as_deref().unwrap_or(&self.bytes)
     }
 
+    /// Returns when the batch's first request arrived.
+    pub fn arrived(&self) -> Option<Time> {
+        self.pending.first().map(|held| held.at)
+    }
+
     /// Returns the batch's last request, and when it arrived.
     pub fn last(&self) -> Option<(RouteTarget, Time)> {
         self.pending[..self.batch_len].last().map(|held| (held.target, held.at))

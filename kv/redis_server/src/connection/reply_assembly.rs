@@ -33,6 +33,7 @@ impl<B: Backend> Connection<B> {
         let mut replies = Replies::of(outcome, server);
         let mut executed = self.requests.transactions_in_batch();
         let (mut watched, mut unselected) = (None, None);
+        let first = self.output.buffer.len();
         for (target, request) in self.requests.iter_batch() {
             let begin = self.output.buffer.len();
             match target {
@@ -118,6 +119,9 @@ impl<B: Backend> Connection<B> {
             }
             if !self.client_session.reply_mode.advance() {
                 self.output.buffer.truncate(begin);
+            } else if self.output.buffer.get(begin) == Some(&b'-') {
+                let error = (&mut self.output.buffer, begin);
+                self.resends.on_error((target, outcome), begin == first, error);
             }
         }
         drop(executed);

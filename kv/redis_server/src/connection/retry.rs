@@ -1,8 +1,9 @@
 //! Submits a batch again if the store has deferred it from its first request on.
 //!
-//! That happens to a request that was merged with others which used up the limits of the batch, and
-//! to a write after a single request has added more than 17 MiB to a full cache. The client is slowed
-//! down by ordinary backpressure meanwhile. A blocking command that has found nothing goes to the hub.
+//! That happens to a request that was merged with others which used up the limits of the batch, to a
+//! slow write behind too much work in the log, and to a write after a single request has added more
+//! than 17 MiB to a full cache. The client is slowed down by ordinary backpressure meanwhile. A
+//! blocking command that has found nothing goes to the hub.
 
 use std::io;
 use std::rc::Rc;
@@ -52,6 +53,12 @@ impl<B: Backend> Connection<B> {
                 Postponed::MustWait => drop(turn.take()),
                 Postponed::Deferred(Deferral::BatchSpent) if batching == Batching::MayMerge => {}
                 Postponed::Deferred(Deferral::BatchSpent) => return Ok(()),
+                Postponed::Deferred(Deferral::Overloaded) if self.has_timed_out() => {
+                    *outcome = Some(Outcome::Busy);
+                    self.client_session.should_close |= self.input.is_closed();
+                    return Ok(());
+                }
+                Postponed::Deferred(Deferral::Overloaded) => {}
                 Postponed::Deferred(Deferral::EvictionBehind) => {
                     // This node's connections take turns, so that they do not compete for the freed
                     // memory.
@@ -68,7 +75,11 @@ impl<B: Backend> Connection<B> {
                 }
             }
             batching = Batching::Fixed;
-            self.timing.restart_after_delay(&self.client_session.client, (server.settings.clock)());
+            // With a new timeout for each attempt, an overload would never end.
+            if deferral != Postponed::Deferred(Deferral::Overloaded) {
+                let now = (server.settings.clock)();
+                self.timing.restart_after_delay(&self.client_session.client, now);
+            }
             *outcome = match self.plan_without_monitors(self.needs_traces()) {
                 Submission::Ordinary(batch) => Some(self.submit(batch).await?),
                 Submission::Special(special) => Some(self.submit_special(special).await?),
@@ -77,6 +88,12 @@ impl<B: Backend> Connection<B> {
             let Some(next) = self.take_deferral(outcome.as_ref()) else { return Ok(()) };
             deferral = next;
         }
+    }
+
+    fn has_timed_out(&self) -> bool {
+        let settings = &self.permit.server.settings;
+        let start = self.timing.start_of_timeout(self.requests.arrived().unwrap_or_default());
+        (settings.clock)() >= start + Micros::from(settings.client_timeout)
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Settings {
     pub max_request: usize,
     /// The configured maximum number of connections, which `CONFIG SET` can override.
     pub max_clients: usize,
+    /// Time within which a request should be answered.
+    pub client_timeout: Duration,
     /// Time after which a client is disconnected if it reads none of its replies while the kernel's
     /// buffers are full.
     pub write_stall_timeout: Duration,

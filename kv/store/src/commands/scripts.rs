@@ -5,7 +5,8 @@ mod budgets;
 pub mod functions;
 pub mod host;
 
-use scripting::{Engine, Flags, Run, Sha};
+use messages::Level;
+use scripting::{Flags, Run, Sha};
 
 use crate::commands::keys::is_flush_mode;
 use crate::commands::row::Price::Forbidden;
@@ -24,6 +25,7 @@ use crate::protocol::key_uses::{CHANGES, NO_KEYS, READS, keys};
 use crate::protocol::keys::Keys::Declared;
 use crate::protocol::numbers::integer;
 use crate::protocol::reply;
+use crate::scripts::engine::ENGINE;
 use crate::scripts::source::ScriptSource;
 
 #[rustfmt::skip]
@@ -80,10 +82,6 @@ const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 /// The price of beginning a run, in steps.
 const RUN_START_PRICE: usize = 100;
 
-thread_local! {
-    static ENGINE: Engine = Engine::default();
-}
-
 /// The script or function that a request asks to run.
 struct Target {
     source: ScriptSource,
@@ -126,8 +124,13 @@ fn resolve_sha(access: &mut Access, arguments: &mut Arguments) -> Result<Target>
 
 fn resolve_function(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
     let name = String::from_utf8_lossy(arguments.shift()).to_ascii_lowercase();
-    let library =
-        access.view().store.state.scripts.libraries.owner(&name).ok_or("ERR Function not found")?;
+    let view = access.view();
+    let libraries = &view.store.state.scripts.libraries;
+    let library = libraries.owner(&name).ok_or("ERR Function not found")?;
+    if view.store.state.level >= Level::FIFTEENTH && libraries.load_cost().is_err() {
+        // These libraries predate the limit, and a node may have to load this one again.
+        view.try_charge(library.load_cost().steps)?;
+    }
     let keys = integer(arguments.shift()).or(Err("ERR Bad number of keys provided"))?;
     Ok(Target {
         source: library.source.clone(),
@@ -174,14 +177,10 @@ fn run(mut access: Access, call: &mut Call, find: TargetResolver, is_full: bool)
     if is_full && flags.is_some() {
         return Err(OUT_OF_MEMORY.into());
     }
-    let view @ View { store, now, .. } = access.view();
+    let view = access.view();
     view.try_charge(RUN_START_PRICE + source.text.len() / work_costs::BYTES_PER_UNIT)?;
     let run_budget = RunBudget::new(view, is_write)?;
-    let spent = run_budget.seed_component(view);
-    let seed = store
-        .state
-        .hasher
-        .hash([now.time.0, store.state.revision, spent].map(u64::to_le_bytes).as_flattened());
+    let seed = run_budget.seed(view);
     let arguments: Vec<&[u8]> = call.arguments.clone().collect();
     let (keys, arguments) = arguments.split_at(keys);
     let run =

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use messages::Level;
 
+use crate::backlog::Backlog;
 use crate::capacity::{Capacity, Limits};
 use crate::events::Events;
 use crate::events::counts::Count;
@@ -61,6 +62,7 @@ pub struct Replicated {
     pub feed: Feed,
     pub link: Link,
     pub staged: StagedRequests,
+    pub backlog: Backlog,
 }
 
 /// The request that is being applied, and the budgets of its entry. Each entry starts from the
@@ -84,6 +86,11 @@ pub struct Request {
     /// Whether a request of the entry was deferred until more keys are evicted. Later requests must
     /// not overtake it.
     pub awaits_eviction: bool,
+    /// Whether the entry has passed admission, and so counts towards the [`Backlog`].
+    pub is_admitted: bool,
+    /// Whether a request of the entry was deferred because of the backlog. Later requests must not
+    /// overtake it.
+    pub is_overloaded: bool,
     /// Whether a request of the entry is blocked waiting for data. Later requests must not overtake
     /// it.
     pub is_blocked: bool,

@@ -15,6 +15,8 @@ pub enum Deferral {
     BatchSpent = 1,
     /// It fits only once more keys are evicted.
     EvictionBehind = 2,
+    /// It may be slow, and too much work was ahead of it in the log.
+    Overloaded = 3,
 }
 
 impl Deferral {
@@ -31,6 +33,7 @@ impl Deferral {
         let deferral = match reply {
             [b'-', .., b'\n', 1] => Deferral::BatchSpent,
             [b'-', .., b'\n', 2] => Deferral::EvictionBehind,
+            [b'-', .., b'\n', 3] => Deferral::Overloaded,
             _ => return (None, reply),
         };
         (Some(deferral), &reply[..reply.len() - 1])

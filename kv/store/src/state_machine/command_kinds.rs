@@ -3,7 +3,11 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::commands::row::Row;
+use crate::commands::table;
+use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
+use crate::protocol::categories::{ADMIN, FAST, STRING};
 use crate::protocol::deferral::Deferral;
 use crate::protocol::scope::Scope;
 use crate::state_machine::event_commands::SIGNED;
@@ -30,13 +34,28 @@ pub fn has_script(command: &[u8]) -> bool {
     of(command) & SCRIPT != 0
 }
 
-/// Returns whether a reply says that its request did not run.
-pub fn is_refusal(reply: &[u8]) -> bool {
+/// Returns whether a request did not run, although its kind may be slow. Other refusals count as
+/// quick runs, or a full store would admit them only one at a time.
+#[inline]
+pub fn hides_cost(command: &[u8], reply: &[u8]) -> bool {
     const ERRORS: [&str; 5] = ["NOSCRIPT", "ERR Function not found", "OOM", "NOPERM", "EXECABORT"];
-    reply.strip_prefix(b"-").is_some_and(|error| {
-        ERRORS.iter().any(|start| error.starts_with(start.as_bytes()))
-            || Deferral::of(reply).is_some()
+    reply.strip_prefix(b"-").is_some_and(|error| match Deferral::of(reply) {
+        Some(Deferral::Overloaded) => true,
+        Some(_) => has_script(command),
+        None => ERRORS.iter().any(|it| error.starts_with(it.as_bytes())) && has_script(command),
     })
+}
+
+/// Returns whether a client's request may take far longer than its size suggests. The internal
+/// commands of the nodes and those of their operator never count as slow.
+#[cold]
+pub fn may_be_slow(view: View, request: &Arguments) -> bool {
+    let is_slow = |row: &Row| !row.listed_categories.intersects(FAST.union(STRING).union(ADMIN));
+    match Transaction::of(request) {
+        Some(all) => all.calls(view).any(|(_, row, _)| is_slow(row)),
+        None => table::resolve(request.clone(), view.store.state.level)
+            .is_ok_and(|(row, _)| is_slow(row)),
+    }
 }
 
 /// Combines the kinds of a transaction's commands, whatever their order and number.

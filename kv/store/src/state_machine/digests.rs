@@ -86,6 +86,7 @@ fn combine_with_other_state(store: &Store, databases: u64) -> u64 {
         databases: _, // the argument
         level: _,     // a property of the log
         limits: _,    // derived
+        backlog: _, // a difference matters only if it defers a request, and then shows in the keys
     } = &store.state;
     let seed = hasher.replicated_seed().unwrap_or(0);
     let pairs = databases.wrapping_add(seed).wrapping_add(users.digest());

@@ -7,6 +7,7 @@ use std::iter::Peekable;
 use machine::Chunks;
 use messages::LogTime;
 
+use crate::backlog::{self, Backlog};
 use crate::capacity::{self, Capacity};
 use crate::keyspace::database::{AccessRecord, Databases};
 use crate::keyspace::pair::Pair;
@@ -82,6 +83,7 @@ impl StoreChunks {
             feed,
             link,
             staged,
+            backlog,
             level: _,  // the snapshot's header has it
             limits: _, // derived
         } = &mut store.state;
@@ -98,6 +100,7 @@ impl StoreChunks {
         first.extend(event_commands::chunk(*notified, feed));
         first.extend(link.chunk());
         first.extend(parameters.chunk());
+        first.extend(backlog.chunk());
         let first = first.into_iter().chain(subscriptions.chunks(CHUNK_SIZE));
         let first = first.chain(staged.clone().into_chunks());
         let first = Box::new(first.chain(feed.freeze().map(|block| block.chunk())));
@@ -244,6 +247,7 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
             Capacity::take(&mut parts).map(|read| store.change_capacity(|it| *it = read))
         }
         (parameters::MARK, _) => Parameters::take(&mut parts).map(|it| store.state.parameters = it),
+        (backlog::MARK, 1) => Backlog::read(parts.shift()).map(|it| store.state.backlog = it),
         (subscriptions::MARK, 1) => store.state.subscriptions.read(parts.shift()),
         (event_commands::MARK, 1) => event_commands::read(store, parts.shift()),
         (link::MARK, 8 | 9 | 11) => Link::read(parts).map(|link| store.state.link = link),

@@ -127,7 +127,10 @@ impl<'a> Transaction<'a> {
     }
 
     /// The valid commands, each with its scope and its arguments.
-    fn calls(&self, view: View) -> impl Iterator<Item = (Scope, &'static Row, Arguments<'a>)> {
+    pub(super) fn calls(
+        &self,
+        view: View,
+    ) -> impl Iterator<Item = (Scope, &'static Row, Arguments<'a>)> {
         let level = view.store.state.level;
         self.commands().filter_map(Arguments::decode).filter_map(move |mut request| {
             let scope = Scope::take(&mut request).unwrap_or_default();

@@ -85,7 +85,7 @@ pub fn start_store<M: StateMachine + 'static>(
     let told = if sentinel.is_some() { config.sentinel_for_others() } else { OFF.to_owned() };
     let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
     let http = listen::for_http(&config.http_listen)?;
-    let (host, timeout, mode) = (voter_report(config), config.client_timeout, config.mode);
+    let (host, mode) = (voter_report(config), config.mode);
     let listed = config.members.len();
     let process = redis_server::ProcessHooks {
         log_level: config.log_level,
@@ -105,7 +105,7 @@ pub fn start_store<M: StateMachine + 'static>(
     let admin =
         node_settings::admin_settings(config, identity, security, &Application::Store, takeover);
     let serve = move |mailbox: Mailbox| {
-        let server = RedisServer::new(server).with_host_memory(host).with_events(events, timeout);
+        let server = RedisServer::new(server).with_host_memory(host).with_events(events);
         let server = server.with_initial_level(first_level).with_process_hooks(process);
         let server = server
             .with_listed_host_count(listed)
@@ -164,6 +164,7 @@ fn server_settings(
         port: ports::port(&config.client_listen),
         max_request: usize::try_from(config.max_request).unwrap_or(usize::MAX),
         max_clients: usize::try_from(config.max_clients).unwrap_or(usize::MAX),
+        client_timeout: config.client_timeout,
         write_stall_timeout: config.stall,
         access: Access {
             password: config.password.clone(),

@@ -26,7 +26,7 @@ const LIGHT_PER_BUDGET: u64 = 128;
 const MEDIUM_PER_BUDGET: u64 = 4;
 
 /// Commands below this size are of one size class. Each further class holds four times the size.
-const SMALL_COMMAND_BYTES: usize = 4096;
+pub(crate) const SMALL_COMMAND_BYTES: usize = 4096;
 
 /// Returns the kind under which a command is timed: the machine's kind, divided by size. Otherwise
 /// large values would raise the estimate of small ones, which would then queue behind them.
@@ -41,6 +41,8 @@ pub(crate) fn kind_of(machine: &impl StateMachine, command: &[u8]) -> u64 {
 pub enum Lane {
     /// Ordinary commands.
     Light,
+    /// Writes that are as quick to apply, but take longer to replicate.
+    Large,
     /// Long pipelines, and commands that take milliseconds.
     Medium,
     /// Writes of which only a few fit into a budget.
@@ -53,8 +55,8 @@ pub enum Lane {
 
 impl Lane {
     /// All lanes, in the order of their numbers.
-    pub const ALL: [Lane; 5] =
-        [Lane::Light, Lane::Medium, Lane::Heavy, Lane::Unknown, Lane::UnknownScript];
+    pub const ALL: [Lane; 6] =
+        [Lane::Light, Lane::Large, Lane::Medium, Lane::Heavy, Lane::Unknown, Lane::UnknownScript];
 
     /// The lanes of writes that have no estimate.
     pub const UNKNOWN: [Lane; 2] = [Lane::Unknown, Lane::UnknownScript];
@@ -82,10 +84,8 @@ pub(crate) struct Costs {
     /// The runs of equal kinds in the entry that is being recorded, each with its length.
     runs: Vec<(u64, u64)>,
     /// Number of writes of unknown kinds that share one budget. As in TCP's slow start, it grows
-    /// only while such writes wait and prove to be light.
+    /// only while such writes wait, and only as far as a budget holds the last one.
     unknown_window: u64,
-    /// Whether the last unknown kind has not proved to be light.
-    was_last_unknown_slow: bool,
     has_waiting_unknown: bool,
     unknown_waited_at: Time,
 }
@@ -98,7 +98,6 @@ impl Costs {
             by_kind: BTreeMap::new(),
             runs: Vec::new(),
             unknown_window: 1,
-            was_last_unknown_slow: false,
             has_waiting_unknown: false,
             unknown_waited_at: Time(0),
         }
@@ -179,14 +178,11 @@ impl Costs {
             self.by_kind.clear();
         }
         self.by_kind.insert(kind, each);
-        self.was_last_unknown_slow = self.lane_of(each) != Lane::Light;
-        self.unknown_window = match self.lane_of(each) {
-            Lane::Light if self.has_waiting_unknown => {
-                (self.unknown_window + 1).min(MAX_UNKNOWN_WINDOW)
-            }
-            Lane::Light => self.unknown_window,
-            _ => self.unknown_window.min(self.budget / each).max(1),
+        let most = match self.lane_of(each) {
+            Lane::Light => MAX_UNKNOWN_WINDOW,
+            _ => (self.budget / each).max(1),
         };
+        self.unknown_window = most.min(self.unknown_window + u64::from(self.has_waiting_unknown));
     }
 
     /// Records whether writes of unknown kinds are waiting for admission. If none has waited for a
@@ -199,11 +195,5 @@ impl Costs {
         if has_waiting {
             self.unknown_waited_at = now;
         }
-    }
-
-    /// Returns whether a write that waits in this lane does so because of overload, and not only
-    /// out of caution.
-    pub fn is_overloaded(&self, lane: Lane) -> bool {
-        !Lane::UNKNOWN.contains(&lane) || self.was_last_unknown_slow
     }
 }

@@ -1,19 +1,25 @@
-//! Admits writes only as fast as they are applied ("Admission" in `docs/internals/design.md`). An
-//! entry cannot be taken back, so excess writes wait outside the log, where they can be refused.
+//! Admits writes only as fast as they are replicated and applied ("Admission" in
+//! `docs/internals/design.md`). An entry cannot be taken back, so excess writes wait outside the
+//! log, where they can be refused.
 //!
 //! [`costs`] estimates how long a write will take, and a `gate` limits the sum of those estimates.
-//! A write passes two gates: one at its client's node, and one at the leader.
+//! A write passes two gates: one at its client's node, and one at the leader. After failures, a
+//! `byte_window` also limits the bytes at the first.
 
+mod byte_window;
 pub mod costs;
-pub(super) mod gate;
+mod gate;
 
 use std::collections::VecDeque;
 
 use messages::LogIndex;
-use states::{Micros, Time};
+use states::{Micros, RequestId, Time};
 
-use self::costs::WriteCost;
+use self::byte_window::ByteWindow;
+use self::costs::{Lane, WriteCost};
 use self::gate::Gate;
+use crate::group::api::{Outcome, Token};
+use crate::group::requests::pending::{Request, Requester, Requests};
 
 /// The work that one lane of a gate admits is this fraction of the client timeout.
 const BUDGETS_PER_TIMEOUT: u64 = 25;
@@ -28,38 +34,163 @@ pub(super) fn budget(client_timeout: Micros) -> Micros {
 pub enum Overload {
     /// They arrive faster than the state machine applies them.
     Applying,
-    /// Earlier entries have not been committed within the client timeout.
+    /// Earlier entries take too long to be committed.
     Replicating,
 }
 
 /// The gates of one node.
 #[derive(Debug)]
 pub(super) struct Admission {
+    client_timeout: Micros,
     /// Limits the unanswered writes of this node's clients. The excess waits here rather than at the
     /// leader, since only this node can refuse it with certainty, and sees its clients leave.
-    pub of_clients: Gate,
+    of_clients: Gate,
+    /// The windows of that gate's lanes.
+    windows: [ByteWindow; Lane::ALL.len()],
     /// Limits the entries that this leader has appended and not applied.
-    pub of_log: Gate,
+    of_log: Gate,
     /// The entries that `of_log` counts, each with the time at which it was appended.
     unapplied: VecDeque<(LogIndex, WriteCost, Time)>,
-    /// Until when the newest waiting writes go first, because clients have given up on older ones.
-    pub prefers_newest_until: Time,
-    /// When to look for waiting writes whose clients have left.
-    pub next_sweep: Time,
+    /// When to look at the waiting writes again.
+    next_sweep: Time,
     /// When a write was last found to have waited for long, and why.
-    pub last_overload: Option<(Time, Overload)>,
+    last_overload: Option<(Time, Overload)>,
 }
 
 impl Admission {
-    pub fn new(client_timeout: Micros) -> Admission {
+    pub fn new(client_timeout: Micros, append_bytes: usize) -> Admission {
         Admission {
+            client_timeout,
             of_clients: Gate::new(budget(client_timeout)),
+            windows: Lane::ALL.map(|_| ByteWindow::new(client_timeout, append_bytes)),
             of_log: Gate::new(budget(client_timeout)),
             unapplied: VecDeque::new(),
-            prefers_newest_until: Time(0),
             next_sweep: Time(0),
             last_overload: None,
         }
+    }
+
+    /// Admits a new write of this node's client, or makes it wait.
+    pub fn on_write(&mut self, requests: &mut Requests, id: RequestId, work: WriteCost, now: Time) {
+        let is_next = !self.of_clients.has_waiting_in(work.lane);
+        let is_admitted = is_next && self.has_room_for_client(work.lane, now);
+        self.admit_from_client_if(is_admitted, requests, id, work);
+    }
+
+    /// Admits the clients' waiting writes for which there is room by now. Their estimates, and so
+    /// their lanes, may have changed.
+    pub fn admit_waiting_clients(
+        &mut self,
+        requests: &mut Requests,
+        estimate: impl Fn(&Request) -> WriteCost,
+        now: Time,
+    ) {
+        for lane in Lane::ALL {
+            while self.of_clients.has_waiting_in(lane)
+                && self.has_room_for_client(lane, now)
+                && let Some(id) = self.of_clients.dequeue(lane)
+            {
+                let Some(work) = requests.get(id).map(&estimate) else { continue };
+                let is_admitted = self.has_room_for_client(work.lane, now);
+                self.admit_from_client_if(is_admitted, requests, id, work);
+            }
+        }
+    }
+
+    fn has_room_for_client(&mut self, lane: Lane, now: Time) -> bool {
+        self.of_clients.has_room(lane) && self.windows[lane as usize].admits(now)
+    }
+
+    fn admit_from_client_if(
+        &mut self,
+        is_admitted: bool,
+        requests: &mut Requests,
+        id: RequestId,
+        work: WriteCost,
+    ) {
+        requests.set_waiting(id, (!is_admitted).then_some(work.lane));
+        if is_admitted {
+            self.of_clients.charge(work);
+            self.windows[work.lane as usize].on_admitted(requests[id].bytes);
+            requests.set_admitted(id, work);
+        } else {
+            self.of_clients.enqueue(work.lane, id);
+        }
+    }
+
+    /// Stops counting a request. Returns whether a waiting write may take its place.
+    pub fn on_removed(&mut self, request: &Request) -> bool {
+        request.admitted.is_some_and(|work| {
+            self.of_clients.release(work);
+            self.windows[work.lane as usize].on_ended(request.bytes);
+            self.of_clients.has_waiting_in(work.lane)
+        })
+    }
+
+    /// Learns from the outcome of a client's request whether too much is admitted.
+    pub fn on_outcome(&mut self, request: &Request, outcome: &Outcome, now: Time) {
+        let Some(lane) = request.admitted.map(|it| it.lane).or(request.waits_in) else { return };
+        let window = &mut self.windows[lane as usize];
+        match outcome {
+            Outcome::Done { .. } => window.on_succeeded(request.bytes, now),
+            Outcome::Busy | Outcome::Uncertain { .. } => {
+                if request.admitted.is_some() {
+                    window.limit(now);
+                }
+                if !request.is_abandoned {
+                    self.of_clients.on_client_gave_up(lane);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether this leader may append a write now. Otherwise makes it wait.
+    pub fn admits_to_log(
+        &mut self,
+        requests: &mut Requests,
+        id: RequestId,
+        lane: Lane,
+        now: Time,
+    ) -> bool {
+        let is_next = !self.of_log.has_waiting_in(lane) && !self.is_log_backlogged(now);
+        self.admit_to_log_if(is_next && self.of_log.has_room(lane), requests, id, lane)
+    }
+
+    /// Takes a waiting write that this leader may append by now.
+    pub fn next_for_log(
+        &mut self,
+        requests: &mut Requests,
+        estimate: impl Fn(&Request) -> WriteCost,
+        now: Time,
+    ) -> Option<(RequestId, WriteCost)> {
+        for lane in Lane::ALL {
+            while self.of_log.has_waiting_in(lane)
+                && self.of_log.has_room(lane)
+                && !self.is_log_backlogged(now)
+                && let Some(id) = self.of_log.dequeue(lane)
+            {
+                let Some(work) = requests.get(id).map(&estimate) else { continue };
+                if self.admit_to_log_if(self.of_log.has_room(work.lane), requests, id, work.lane) {
+                    return Some((id, work));
+                }
+            }
+        }
+        None
+    }
+
+    fn admit_to_log_if(
+        &mut self,
+        is_admitted: bool,
+        requests: &mut Requests,
+        id: RequestId,
+        lane: Lane,
+    ) -> bool {
+        requests.set_waiting(id, (!is_admitted).then_some(lane));
+        if !is_admitted {
+            self.of_log.enqueue(lane, id);
+        }
+        is_admitted
     }
 
     /// Counts an entry until it is applied.
@@ -68,18 +199,92 @@ impl Admission {
         self.unapplied.push_back((index, work, now));
     }
 
-    /// Stops counting the entries up to `applied`. Returns whether there were any.
+    /// Stops counting the entries up to `applied`. Returns whether waiting writes may take their
+    /// place.
     pub fn on_applied(&mut self, applied: LogIndex) -> bool {
         let before = self.unapplied.len();
         while let Some((_, work, _)) = self.unapplied.pop_front_if(|(index, ..)| *index <= applied)
         {
             self.of_log.release(work);
         }
-        self.unapplied.len() < before
+        self.unapplied.len() < before && self.of_log.has_waiting()
     }
 
-    /// Returns when the oldest entry that is still counted was appended.
-    pub fn oldest_unapplied(&self) -> Option<Time> {
-        self.unapplied.front().map(|(.., appended)| *appended)
+    /// Empties the leader's gate, and returns the writes that waited there.
+    pub fn on_leader_changed(&mut self, requests: &mut Requests) -> Vec<RequestId> {
+        self.on_applied(LogIndex(u64::MAX));
+        let waiting = self.of_log.waiting().filter(|id| requests.get(*id).is_some());
+        let waiting = Vec::from_iter(waiting);
+        waiting.iter().for_each(|id| requests.set_waiting(*id, None));
+        self.of_log.retain(|_| false);
+        waiting
+    }
+
+    /// Returns whether this leader has appended writes that it has not applied.
+    pub fn has_unapplied(&self) -> bool {
+        !self.unapplied.is_empty()
+    }
+
+    /// Returns whether those writes will take noticeably long to apply.
+    pub fn has_slow_entries(&self) -> bool {
+        self.of_log.has_much_work()
+    }
+
+    /// Returns whether one of them has outlasted the client timeout. A new one would do so too,
+    /// whether an estimate was wrong or replication is slow.
+    pub fn is_log_backlogged(&self, now: Time) -> bool {
+        self.unapplied.front().is_some_and(|(.., appended)| now > *appended + self.client_timeout)
+    }
+
+    /// Returns whether writes of unknown kinds wait at either gate.
+    pub fn has_waiting_unknown(&self) -> bool {
+        let waits = |lane| self.of_clients.has_waiting_in(lane) || self.of_log.has_waiting_in(lane);
+        Lane::UNKNOWN.into_iter().any(waits)
+    }
+
+    /// Returns whether [`sweep`](Self::sweep) should be called.
+    pub fn is_sweep_due(&self, now: Time) -> bool {
+        now >= self.next_sweep && (self.of_clients.has_waiting() || self.of_log.has_waiting())
+    }
+
+    /// Looks at the writes that have waited for a budget. Lets others pass those whose clients have
+    /// left, and returns why they wait, if there are any.
+    pub fn sweep(
+        &mut self,
+        requests: &mut Requests,
+        has_left: impl Fn(Token) -> bool,
+        now: Time,
+    ) -> Option<Overload> {
+        let (budget, mut overload) = (budget(self.client_timeout), None);
+        self.of_clients.retain(|id| requests.get(id).is_some());
+        self.of_log.retain(|id| requests.get(id).is_some());
+        for id in Vec::from_iter(self.of_clients.waiting().chain(self.of_log.waiting())) {
+            let Request { waits_in: Some(lane), arrived, requester, is_abandoned, .. } =
+                requests[id]
+            else {
+                continue;
+            };
+            if now < arrived + budget {
+                continue;
+            }
+            let lacks_bytes =
+                self.of_clients.has_room(lane) && self.windows[lane as usize].is_full();
+            overload = Some(if lacks_bytes { Overload::Replicating } else { Overload::Applying });
+            if !is_abandoned && matches!(requester, Requester::Client(token) if has_left(token)) {
+                requests.set_abandoned(id);
+                self.of_clients.on_client_gave_up(lane);
+            }
+        }
+        self.next_sweep = now + Micros(budget.0 / 4);
+        overload
+    }
+
+    pub fn record_overload(&mut self, reason: Overload, now: Time) {
+        self.last_overload = Some((now, reason));
+    }
+
+    /// Returns why writes have lately had to wait outside the log, if they have.
+    pub fn overload(&self, now: Time) -> Option<Overload> {
+        self.last_overload.filter(|(at, _)| now < *at + self.client_timeout).map(|(_, it)| it)
     }
 }

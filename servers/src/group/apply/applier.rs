@@ -11,7 +11,6 @@ mod checks;
 mod finished;
 mod items;
 mod on_disk;
-
 mod proposals;
 mod reads;
 mod replayed_entries;
@@ -28,14 +27,12 @@ use states::{Log, Micros, RequestId};
 pub use self::finished::FinishedRequest;
 pub use self::items::Change;
 use self::items::{apply_item, command_of, items_of, origin_of, prefetch};
-
 use self::reads::InterruptedRead;
 pub use self::reads::ReadTime;
 use self::replies::Replies;
 use crate::group::admission::costs::Costs;
 use crate::group::apply::sessions::Sessions;
 use crate::group::apply::turn_deadline::EndTurnFlag;
-
 use crate::group::outcomes::deployment::Deployment;
 use crate::group::outcomes::verifier::EntryOutcome;
 use crate::group::requests::pending::{Request, Requests};
@@ -114,7 +111,7 @@ struct Progress {
     outcome: Option<EntryOutcome>,
     /// Time spent applying the entry so far.
     took: Micros,
-    /// The places of the scripts that the state machine has refused, in ascending order.
+    /// The places of the commands whose time says nothing about their kind, in ascending order.
     refused: Vec<usize>,
 }
 
@@ -150,7 +147,6 @@ impl<M: StateMachine> Applier<M> {
             prefetched: 0,
             prefetched_reads: 0,
             deployment: Deployment::new(snapshot.is_none()),
-
             changes: None,
         }
     }
@@ -409,6 +405,10 @@ impl<M: StateMachine> Applier<M> {
                 self.machine.on_wall_time(at, wall);
             }
             let origin = origin_of(entry);
+            if let Some(origin) = origin {
+                let applied = LogIndex(self.applied.0.saturating_sub(origin.entries_ahead));
+                self.machine.scheduling_mut().on_admitted_after(applied);
+            }
             let is_repeated = origin.is_some_and(|origin| !self.sessions.admit(origin));
             let items = if is_repeated { &[] } else { items_of(entry) };
             let rules = (self.level, self.sessions.version());
@@ -450,11 +450,7 @@ impl<M: StateMachine> Applier<M> {
                     let reply = &mut self.replies.buffer;
                     let (state, begin) = ((&mut self.machine, &mut self.sessions), reply.len());
                     apply_item(state, at, item, reply, &mut self.changes, &mut progress.outcome);
-                    if self.machine.scheduling().is_refusal(&reply[begin..])
-                        && item
-                            .command()
-                            .is_some_and(|it| self.machine.scheduling().runs_script(it))
-                    {
+                    if self.machine.scheduling().hides_cost(command_of(item), &reply[begin..]) {
                         progress.refused.push(at.place);
                     }
                     progress.items += 1;

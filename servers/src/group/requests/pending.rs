@@ -12,7 +12,7 @@ use states::{RequestId, Time};
 pub use self::request::{
     AvoidedLeader, ForwardedCopy, Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
 };
-use crate::group::admission::costs::WriteCost;
+use crate::group::admission::costs::{Lane, WriteCost};
 
 /// Maximum number of times that the wait before the next copy doubles.
 const MAX_BACKOFF_DOUBLINGS: u32 = 10;
@@ -125,11 +125,16 @@ impl Requests {
         self.waiting_mut(id).is_for_leader = true;
     }
 
-    /// Holds a write in stage `Unplaced` until it is admitted, or releases it.
-    pub fn set_held(&mut self, id: RequestId, is_held: bool) {
-        if std::mem::replace(&mut self.waiting_mut(id).is_held, is_held) && !is_held {
+    /// Holds a write in stage `Unplaced` while it waits for admission in a lane, or releases it.
+    pub fn set_waiting(&mut self, id: RequestId, lane: Option<Lane>) {
+        if std::mem::replace(&mut self.waiting_mut(id).waits_in, lane).is_some() && lane.is_none() {
             self.unplaced.push(id);
         }
+    }
+
+    /// Notes that the client of a waiting write has left.
+    pub fn set_abandoned(&mut self, id: RequestId) {
+        self.waiting_mut(id).is_abandoned = true;
     }
 
     /// Records the work that an admitted write is charged until it completes.
@@ -235,8 +240,9 @@ impl Requests {
 
     fn forget_placed(&mut self) {
         let mut unplaced = std::mem::take(&mut self.unplaced);
-        let is_unplaced =
-            |it: &Request| matches!(it.stage, RequestStage::Unplaced { .. }) && !it.is_held;
+        let is_unplaced = |it: &Request| {
+            matches!(it.stage, RequestStage::Unplaced { .. }) && it.waits_in.is_none()
+        };
         unplaced.retain(|id| self.get(*id).is_some_and(is_unplaced));
         unplaced.sort_unstable();
         unplaced.dedup();

@@ -9,12 +9,14 @@ use crate::group::peers::Peers;
 use crate::group::requests::pending::{Request, RequestStage, Requester, Requests};
 
 /// Returns the input that passes a request to this node's Raft core. The core answers in this turn,
-/// or in a later one if the request is a read.
+/// or in a later one if the request is a read. See [`BatchOrigin::entries_ahead`] for the last
+/// argument.
 pub fn raft_input(
     requests: &mut Requests,
     id: RequestId,
     replica: &Replica,
     incarnation: Boot,
+    entries_ahead: u64,
 ) -> Input {
     requests.set_stage(id, RequestStage::Asked);
     let request = &requests[id];
@@ -23,7 +25,9 @@ pub fn raft_input(
             return Input::ReadIndexForFollower(id, copy.node, leader_term, generation);
         }
         _ if !request.writes => return Input::ReadIndex(id),
-        Requester::Peer { leader_term, origin, .. } => (Some(leader_term), origin),
+        Requester::Peer { leader_term, origin, .. } => {
+            (Some(leader_term), origin.map(|it| BatchOrigin { entries_ahead, ..it }))
+        }
         Requester::Client(_) | Requester::Reads => (
             None,
             Some(BatchOrigin {
@@ -31,6 +35,7 @@ pub fn raft_input(
                 incarnation,
                 batch_number: id.0,
                 lowest_pending_batch: requests.low_water_mark(),
+                entries_ahead,
             }),
         ),
     };

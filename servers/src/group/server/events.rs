@@ -123,8 +123,12 @@ impl<M: StateMachine> Server<M> {
                 if let Message::AppendEntries(append) = &message {
                     self.requests.leader_commit = self.requests.leader_commit.max(append.commit);
                 }
-                if message.is_keep_alive() && term == self.replica().term() {
-                    self.on_busy(from);
+                // A single busy follower delays no request, but that case is rare.
+                if message.is_keep_alive()
+                    && term == self.replica().term()
+                    && self.replica().membership().is_voter(from)
+                {
+                    self.note_busy(self.now);
                 }
                 if matches!(&message, Message::PreVote(asked) if asked.last == LogPosition::ZERO)
                     && self.replica().commit_index() > LogIndex(0)

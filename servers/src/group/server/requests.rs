@@ -10,8 +10,8 @@ mod completion;
 mod deadlines;
 
 use messages::{
-    BatchOrigin, Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, LogIndex, Message,
-    NodeId, NotAppended, Term,
+    BatchOrigin, Boot, Content, Envelope, Forward, ForwardOutcome, ForwardReply, Level, LogIndex,
+    Message, NodeId, NotAppended, Term,
 };
 use states::{Answer, RequestId, Role, Time};
 
@@ -141,6 +141,7 @@ impl<M: StateMachine> Server<M> {
             incarnation,
             batch_number,
             lowest_pending_batch,
+            entries_ahead: 0, // known once the batch is appended
         });
         let copy = PeerCopy { node: from, number, first };
         if first != number
@@ -199,7 +200,9 @@ impl<M: StateMachine> Server<M> {
         }
         let led_by = self.state().leader(self.replica()).zip(Some(self.replica().term()));
         if std::mem::replace(&mut self.requests.led_by, led_by) != led_by {
-            self.reset_log_admission();
+            for id in self.admission.on_leader_changed(&mut self.requests.pending) {
+                self.redispatch_or_reject_unappended(id);
+            }
             self.leadership.trials.reset();
             for id in self.requests.forwarded.to_requeue(&self.requests.pending, led_by.is_some()) {
                 self.requeue(id);
@@ -269,20 +272,25 @@ impl<M: StateMachine> Server<M> {
             };
         }
         let (request, logged) = (&self.requests.pending[id], self.applier.bytes_since_snapshot());
+        let is_revoked = matches!(request.requester, Requester::Peer { copy, origin: Some(origin), .. }
+            if self.peers.is_revoked(&origin, copy.number));
         if work.is_some()
-            && (self.is_revoked(request)
+            && (is_revoked
                 || self.outruns_replay()
                 || !self.snapshots.local.admit_write(&request.operations, logged, self.now))
         {
             return self.on_raft_answer(id, Answer::Busy);
         }
+        let before = self.replica().log().last().index;
+        let is_stated = self.applier.level() >= Level::FIFTEENTH;
+        let entries_ahead = if is_stated { before.0.saturating_sub(self.applied().0) } else { 0 };
         let input = raft_input(
             &mut self.requests.pending,
             id,
             &self.raft.replica,
             self.settings.incarnation,
+            entries_ahead,
         );
-        let before = self.replica().log().last().index;
         self.step(input);
         let index = self.replica().log().last().index;
         if let Some(work) = work.filter(|_| index > before) {

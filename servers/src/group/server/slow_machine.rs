@@ -34,12 +34,9 @@ impl<M: StateMachine> Server<M> {
         self.requests.no_timeout_until = now + self.replica().config.election;
     }
 
-    /// Handles a keep-alive message from a busy node by extending request timeouts. A single busy
-    /// follower delays no request, but that case is rare.
-    pub(super) fn on_busy(&mut self, from: NodeId) {
-        if self.replica().membership().is_voter(from) {
-            self.note_busy(self.now);
-        }
+    /// Returns until when no request times out, because this node or a voter was busy.
+    pub(crate) fn busy_until(&self) -> Time {
+        self.requests.no_timeout_until
     }
 
     /// Returns the keep-alive message that the driver may send while this node is too busy for a
@@ -63,10 +60,12 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Extends the timeout of an expired request if some node is busy.
+    /// Extends the timeout of an expired request if some node is busy. Abandoned writes are exempt,
+    /// or they would keep the nodes busy, and so each other alive.
     pub(super) fn extend_timeout(&mut self, id: RequestId) {
         let request = &self.requests.pending[id];
-        if request.expires <= self.now && self.now < self.requests.no_timeout_until {
+        let is_busy = self.now < self.requests.no_timeout_until;
+        if request.expires <= self.now && is_busy && !request.is_abandoned {
             let latest = request.arrived + self.settings.client_timeout + self.settings.max_busy;
             self.requests.pending.postpone_expiry(id, self.requests.no_timeout_until.min(latest));
         }

@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use messages::NodeId;
 use states::{Micros, Time, quorum};
 
-use super::PollInputs;
 use super::checks::{LONG_CLEAR_DELAY, SHORT_DELAY, View};
 use super::log_suppression::Finding;
+use super::{POLL_INTERVAL, PollInputs};
 use crate::group::api::Status;
 use crate::monitoring::observer::RoundTrips;
 
@@ -26,6 +26,10 @@ pub(super) struct PeerRoundTrips(VecDeque<(Time, NodeId, RoundTrips)>);
 impl PeerRoundTrips {
     pub fn update(&mut self, now: Time, facts: &PollInputs) {
         while self.0.pop_front_if(|(at, ..)| *at + SAMPLE_LIFETIME <= now).is_some() {}
+        // A slow command delays every reply, so the shortest one would not show the distance.
+        if facts.busy_until + POLL_INTERVAL > now && facts.busy_until > Time(0) {
+            return;
+        }
         self.0.extend(facts.peers.iter().filter_map(|(id, it)| Some((now, *id, it.round_trips?))));
     }
 

@@ -19,7 +19,7 @@ impl Pipeline {
         } else {
             self.operations()
         };
-        let arrived = self.pending.first()?.at;
+        let arrived = self.arrived()?;
         let watches = self.iter_batch().any(|(target, _)| matches!(target, RouteTarget::Watch));
         let stale = stale.filter(|_| !watches && !operations.iter().any(Operation::is_command));
         (!operations.is_empty()).then_some(Batch { arrived, operations, stale })

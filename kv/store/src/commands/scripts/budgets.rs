@@ -29,12 +29,16 @@ impl RunBudget {
         Ok(RunBudget { step_limit, held, budget, is_write })
     }
 
-    /// Returns a number that differs between the runs of one request, for seeding `math.random`.
-    pub fn seed_component(&self, view: View) -> u64 {
-        match view.store.is_metered() {
-            true => view.steps_left() as u64,
-            false => view.store.request.allowance.spent(self.is_write),
-        }
+    /// Returns the seed of `math.random`. Below level 15, the reads of a batch share one.
+    pub fn seed(&self, view: View) -> u64 {
+        let state = &view.store.state;
+        let spent = match state.level {
+            level if level >= Level::FIFTEENTH => return view.random_u64(),
+            _ if view.store.is_metered() => view.steps_left() as u64,
+            _ => view.store.request.allowance.spent(self.is_write),
+        };
+        let parts = [view.now.time.0, state.revision, spent].map(u64::to_le_bytes);
+        state.hasher.hash(parts.as_flattened())
     }
 
     pub fn settle(&self, view: View) {
@@ -44,6 +48,10 @@ impl RunBudget {
                 view.store.meter().set_steps(self.step_limit - self.budget.steps_left() as usize)
             }
             false => view.store.request.allowance.settle(self.is_write, &self.budget),
+        }
+        if self.budget.is_exhausted() && view.store.state.level >= Level::FIFTEENTH {
+            // The run has cost the engine its libraries, and their next calls do not pay for that.
+            view.charge(view.store.state.scripts.libraries.load_cost().map_or(0, |it| it.steps));
         }
     }
 }

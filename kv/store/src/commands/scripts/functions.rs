@@ -1,10 +1,12 @@
 //! `FUNCTION`.
 
+use messages::Level;
+
 use crate::commands::keys::is_flush_mode;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, FIRST, NINTH, Row, help, row};
+use crate::commands::scripts::NOT_BUSY;
 use crate::commands::scripts::budgets::RunBudget;
-use crate::commands::scripts::{ENGINE, NOT_BUSY};
 use crate::keyspace::journal::UndoRecord;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -14,6 +16,7 @@ use crate::protocol::categories::{SCRIPTING, WRITE};
 use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
+use crate::scripts::engine::ENGINE;
 use crate::scripts::libraries::{Libraries, Library};
 use crate::scripts::source::ScriptSource;
 use crate::types::decoder::{DecodeLimits, Decoder};
@@ -77,6 +80,15 @@ fn replace_libraries(store: &mut Store, libraries: Libraries) {
     store.record(UndoRecord::Libraries(old));
 }
 
+/// Like [`replace_libraries`], with some that are new.
+fn add_libraries(store: &mut Store, libraries: Libraries) -> Result {
+    if store.state.level >= Level::FIFTEENTH {
+        libraries.check_load_cost()?;
+    }
+    replace_libraries(store, libraries);
+    Ok(())
+}
+
 fn load(store: &mut Store, call: &mut Call) -> Result {
     let options = call.arguments.len() - 1;
     if let Some(other) = call
@@ -94,7 +106,7 @@ fn load(store: &mut Store, call: &mut Call) -> Result {
         return Err(format!("ERR Library '{name}' already exists").into());
     }
     libraries.insert(define(store.view(), name.clone(), text)?)?;
-    replace_libraries(store, libraries);
+    add_libraries(store, libraries)?;
     reply::bulk(call.reply, name.as_bytes());
     Ok(())
 }
@@ -168,7 +180,7 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
         store.view().check_scratch(restored.iter().map(|library| library.size).sum())?;
     }
     restored.into_iter().try_for_each(|library| libraries.insert(library))?;
-    replace_libraries(store, libraries);
+    add_libraries(store, libraries)?;
     reply::ok(call.reply);
     Ok(())
 }

@@ -107,6 +107,10 @@ impl<M: StateMachine> StateMachine for ObservedMachine<M> {
         self.machine.scheduling()
     }
 
+    fn scheduling_mut(&mut self) -> &mut dyn Scheduling {
+        self.machine.scheduling_mut()
+    }
+
     fn hosting(&self) -> &dyn Hosting {
         self
     }

@@ -5,7 +5,7 @@ use messages::{
 };
 use states::Time;
 
-use crate::group::admission::costs::WriteCost;
+use crate::group::admission::costs::{Lane, WriteCost};
 use crate::group::api::Token;
 
 /// Bytes charged for each operation in addition to its size, so that many small operations count
@@ -29,8 +29,11 @@ pub struct Request {
     pub(super) is_plain: bool,
     /// The leader runs this read, not this node.
     pub is_for_leader: bool,
-    /// Whether the write is waiting for admission, and is not dispatched meanwhile.
-    pub is_held: bool,
+    /// The lane in which the write waits for admission. It is not dispatched meanwhile.
+    pub waits_in: Option<Lane>,
+    /// Whether the client has left while the write waited. It is still applied if its turn comes in
+    /// time.
+    pub is_abandoned: bool,
     /// The work that the write was charged at the clients' admission gate, once it has passed that
     /// gate.
     pub admitted: Option<WriteCost>,
@@ -184,7 +187,8 @@ impl Request {
             repeatable,
             is_plain: false,
             is_for_leader: false,
-            is_held: false,
+            waits_in: None,
+            is_abandoned: false,
             admitted: None,
             placement: Placement::Anywhere,
             grouping: Grouping::Atomic,

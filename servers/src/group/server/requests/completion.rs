@@ -45,8 +45,9 @@ impl<M: StateMachine> Server<M> {
                 {
                     Outcome::Refused(NodeRefusal::Behind)
                 }
-                RequestStage::Unplaced { .. } if request.is_held && self.has_active_leader() => {
-                    self.on_client_gave_up();
+                RequestStage::Unplaced { .. }
+                    if request.waits_in.is_some() && self.has_active_leader() =>
+                {
                     refused(&request, Outcome::Busy)
                 }
                 RequestStage::ReadAt(..)
@@ -73,6 +74,7 @@ impl<M: StateMachine> Server<M> {
         if matches!(outcome, Outcome::Uncertain { .. }) {
             self.requests.forwarded.revoke(request);
         }
+        self.admission.on_outcome(request, &outcome, self.now);
         self.outbox.replies.push((token, outcome));
     }
 
@@ -117,10 +119,7 @@ impl<M: StateMachine> Server<M> {
     ) -> Option<Box<Request>> {
         self.unregister_from_stage(id);
         let request = self.requests.pending.remove(id)?;
-        if let Some(work) = request.admitted {
-            self.admission.of_clients.release(work);
-            self.requests.place_again |= self.admission.of_clients.has_waiting_in(work.lane);
-        }
+        self.requests.place_again |= self.admission.on_removed(&request);
         if request.requester == Requester::Reads {
             for read in self.requests.read_index_requests.close(&self.requests.pending, id) {
                 self.requests.pending.set_stage(read, RequestStage::Unplaced { avoid: None });
