@@ -1,4 +1,4 @@
-"""Measures three nodes under overload. Takes three minutes.
+"""Measures three nodes under overload. Takes four minutes.
 
 Needs redis-server. The method is in docs/internals/benchmarks.md.
 """
@@ -42,6 +42,16 @@ async def recovery(ports: list[int]) -> float:
     return await seconds_until_served(ports[0])
 
 
+async def recovery_after_quick_calls(ports: list[int]) -> float:
+    """Abandons 120 endless calls of a script that was quick just before, after three seconds."""
+    script = ("EVAL", "while ARGV[1] do end return 1", "0")
+    for port in ports * 100:
+        await call(port, script, 30)
+    calls = (call(port, (*script, "slow"), 3) for port in ports * (120 // len(ports)))
+    await asyncio.gather(*calls)
+    return await seconds_until_served(ports[0])
+
+
 async def peak_rate(ports: list[int], seconds: float = 5) -> float:
     end = time.monotonic() + seconds
 
@@ -79,7 +89,8 @@ def show_goodput(name: str, ports: list[int]) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("raft", type=release_build)
-    parts = ["recovery", "goodput"]
+    floods = {"recovery": recovery, "recovery-after-quick-calls": recovery_after_quick_calls}
+    parts = [*floods, "goodput"]
     parser.add_argument("--only", action="append", choices=parts)
     options = parser.parse_args()
     chosen = options.only or parts
@@ -94,9 +105,8 @@ def main() -> None:
             if part == "goodput":
                 show_goodput(f"through {through}", targets)
             else:
-                print(
-                    f"after a flood through {through}: served in {asyncio.run(recovery(targets)):.1f} s"
-                )
+                seconds = asyncio.run(floods[part](targets))
+                print(f"{part} through {through}: served in {seconds:.1f} s")
     if "goodput" in chosen:
         with Launcher(options.raft) as launcher:
             show_goodput(

@@ -11,6 +11,7 @@ sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 import archiving
 import beside_version
 import client_gaps
+import congestion
 import distance
 import figures
 import following
@@ -31,6 +32,7 @@ BENCHMARKS: dict[ModuleType, str] = {
     instructions: "instructions per request, compared with the recorded counts",
     beside_version: "throughput of one build or setting, relative to another",
     overload: "recovery and goodput under overload",
+    congestion: "goodput on overloaded links, and the time of a burst",
     memory_limit: "nodes under a memory limit",
     distance: "slow links and disks, compared with etcd",
     witness: "two data nodes and a witness, compared with three data nodes",

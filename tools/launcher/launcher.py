@@ -117,13 +117,14 @@ class Launcher(contextlib.ExitStack):
         count: int = 3,
         *,
         program: str = "",
+        port: int = PORT,
         transport: str = "",
         secret: bool = False,
         tls: bool = False,
         variables: Variables | None = None,
     ) -> RaftCluster:
         """Prepares a cluster of our nodes with `raft init`."""
-        cluster = RaftCluster(program or self.raft, self.place(name, count))
+        cluster = RaftCluster(program or self.raft, self.place(name, count, port))
         directory = Path(tempfile.mkdtemp(dir=self.directory))
         flags = ["--transport", transport] if transport else []
         # Versions before 0.6.0 generate no secret, and do not have this flag.

@@ -386,7 +386,7 @@ impl<W: Workload> World<W> {
         let list = server.machine().seen();
         if seen.progress != (view.applied, list.length) && !server.is_unloaded() && has_state {
             seen.progress = (view.applied, list.length);
-            let between = !server.is_mid_entry();
+            let between = !server.applier().is_within_entry();
             let digest = between.then(|| server.machine().machine().digest());
             let sessions = between.then(|| server.sessions().digest());
             let progress = AppliedState {

@@ -129,7 +129,8 @@ impl PendingAdminRequests {
                 self.admin_requests.push((server.administer(order), to))
             }
             AdminRequest::Defragment(mut pass, visits, to) => {
-                let is_complete = pass.step(visits, |pass| server.defragment(pass));
+                let is_complete =
+                    pass.step(visits, |pass| server.machine_mut().hosting_mut().defragment(pass));
                 send(to, (!is_complete).then_some(pass));
             }
             AdminRequest::Transfer => server.ask_for_transfer(),

@@ -379,7 +379,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         let begun = (has_entries || server.has_more_to_apply()).then(now);
         server.apply();
         for _ in 1..MAX_APPLY_CALLS_PER_TURN {
-            if !server.has_more_to_apply() || server.is_turn_budget_spent() {
+            if !server.has_more_to_apply() || server.applier().is_turn_budget_spent() {
                 break;
             }
             let sender = (&*frame_codec, server.incarnation(), &*mailbox);

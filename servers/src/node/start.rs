@@ -366,7 +366,7 @@ where
         activity,
         config,
         (max_busy, client_timeout),
-        server.end_turn_flag(),
+        server.applier().end_turn_flag().clone(),
     );
     let driver = Driver::new(DriverParts {
         server,

@@ -20,7 +20,7 @@ use crate::requests::done;
 
 /// Ends a turn as the keep-alive thread does after a slow request.
 fn end_turn_flag<M: StateMachine>(server: &Server<M>) {
-    server.end_turn_flag().raise();
+    server.applier().end_turn_flag().raise();
 }
 
 fn operation(line: &str) -> Operation {

@@ -102,7 +102,7 @@ fn a_turn_that_is_over_its_time_runs_one_command() {
     bench.submit(1, vec![command("a"), command("b"), command("c")]);
     bench.turn(1);
     bench.complete_writes(1);
-    bench.turn_with(1, &|server| server.end_turn_flag().raise());
+    bench.turn_with(1, &|server| server.applier().end_turn_flag().raise());
     assert_eq!(bench.machine(1).commands, ["a"]);
     bench.turn(1);
     assert_eq!(bench.machine(1).commands, ["a", "b", "c"]);

@@ -519,7 +519,8 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         answered: Arc::clone(&answered),
     }));
     block_on(async {
-        let (config, end_turn_flag) = (&server.replica().config, server.end_turn_flag());
+        let (config, end_turn_flag) =
+            (&server.replica().config, server.applier().end_turn_flag().clone());
         let keep_alive = KeepAlive::start(
             transport.clone(),
             EventLoopActivity::default(),

@@ -172,7 +172,8 @@ impl<M: StateMachine> Applier<M> {
         self.level
     }
 
-    /// Returns whether the entry after `applied` is half applied.
+    /// Returns whether the entry after `applied` is half applied, even if it has only advanced the
+    /// state machine's clock so far.
     pub fn is_within_entry(&self) -> bool {
         self.progress.is_some()
     }
@@ -217,7 +218,7 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Returns the flag that ends a turn.
+    /// Returns the flag by which the driver ends a turn that takes long.
     pub fn end_turn_flag(&self) -> &EndTurnFlag {
         &self.end_turn_flag
     }

@@ -1,4 +1,4 @@
-//! Routes the results of background tasks to the table that handles each, or to the Raft core.
+//! Routes the results of background tasks to the part that handles each, or to the Raft core.
 
 use messages::{Content, Entry, LogPosition};
 use states::{Fetch, Input};

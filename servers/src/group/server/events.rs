@@ -1,4 +1,4 @@
-//! The inputs of a server, and how each is routed to a table or to the Raft core.
+//! The inputs of a server, and how each is routed to a part or to the Raft core.
 
 use messages::{Boot, Content, Envelope, LogIndex, LogPosition, Message, NodeId};
 use states::{Input, Space, WriteId};

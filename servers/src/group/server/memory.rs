@@ -9,7 +9,6 @@ use states::{Input, Role};
 use super::Server;
 use crate::group::background::BackgroundTask;
 use crate::machine::StateMachine;
-use crate::machine::defrag::Pass;
 use crate::storage::WalError;
 
 impl<M: StateMachine> Server<M> {
@@ -22,10 +21,6 @@ impl<M: StateMachine> Server<M> {
     /// The old state is still on disk.
     pub(crate) fn has_failed_restore_while_unloaded(&self) -> bool {
         self.is_unloaded() && !self.snapshots.receiving.has_file()
-    }
-
-    pub(crate) fn defragment(&mut self, pass: &mut Pass) {
-        self.applier.machine.hosting_mut().defragment(pass);
     }
 
     /// Pauses or resumes applying entries, for when changes would take too much memory. Requests

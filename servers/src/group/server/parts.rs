@@ -48,7 +48,7 @@ impl<M: StateMachine> Server<M> {
         &self.applier
     }
 
-    /// Returns the state machine, to take a digest of it.
+    /// Returns the state machine, to take a digest of it or to defragment it.
     pub fn machine_mut(&mut self) -> &mut M {
         &mut self.applier.machine
     }

@@ -5,20 +5,9 @@ use messages::{Content, Envelope, NodeId};
 use states::{Micros, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::apply::turn_deadline::EndTurnFlag;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    /// Returns the flag by which the driver ends a turn that takes long.
-    pub fn end_turn_flag(&self) -> EndTurnFlag {
-        self.applier.end_turn_flag().clone()
-    }
-
-    /// Returns whether [`apply`](Server::apply) has done enough for this turn.
-    pub fn is_turn_budget_spent(&self) -> bool {
-        self.applier.is_turn_budget_spent()
-    }
-
     /// Returns whether committed entries wait to be applied.
     pub fn has_entries_to_apply(&self) -> bool {
         self.applier.applied() < self.replica().commit_index()

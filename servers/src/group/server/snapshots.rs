@@ -1,4 +1,4 @@
-//! Connects the snapshot tables with the Raft core and the outbox.
+//! Connects the snapshots with the Raft core and the outbox.
 
 use messages::{Content, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPartReply, Term};
 use states::{Input, Space};

@@ -72,12 +72,6 @@ impl<M: StateMachine> Server<M> {
         self.applier.applied()
     }
 
-    /// Returns whether the entry after `applied` is partly applied, even if it has only advanced
-    /// the state machine's clock so far.
-    pub fn is_mid_entry(&self) -> bool {
-        self.applier.is_within_entry()
-    }
-
     /// Returns the state machine, for example to compare it with those of other replicas.
     pub fn machine(&self) -> &M {
         self.applier.machine()
