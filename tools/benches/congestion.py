@@ -52,7 +52,7 @@ def show_goodput(program: str, network: DistantNetwork) -> None:
             leader = cluster.start()
             peak = success_rate([leader], 8, 0, 1, 6)
             nodes = [leader] if through == "the leader" else cluster.nodes
-            rate = success_rate(nodes, CLIENTS, CLIENT_INTERVAL, 20, 15)
+            rate = success_rate(nodes, CLIENTS, CLIENT_INTERVAL, 35, 20)
         print(f"{program}, through {through}: {rate:.1f} of {peak:.1f} writes/s, {rate / peak:.2f}")
 
 

@@ -44,7 +44,7 @@ async def recovery(ports: list[int]) -> float:
 
 async def recovery_after_quick_calls(ports: list[int]) -> float:
     """Abandons 120 endless calls of a script that was quick just before, after three seconds."""
-    script = ("EVAL", "while ARGV[1] do end return 1", "0")
+    script = ("EVAL", "if ARGV[1] then while true do end end return 1", "0")
     for port in ports * 100:
         await call(port, script, 30)
     calls = (call(port, (*script, "slow"), 3) for port in ports * (120 // len(ports)))
@@ -105,8 +105,10 @@ def main() -> None:
             if part == "goodput":
                 show_goodput(f"through {through}", targets)
             else:
-                seconds = asyncio.run(floods[part](targets))
-                print(f"{part} through {through}: served in {seconds:.1f} s")
+                seconds, begun = asyncio.run(floods[part](targets)), time.monotonic()
+                asyncio.run(call(targets[0], ENDLESS, 60))
+                limit = f"one endless script takes {time.monotonic() - begun:.1f} s"
+                print(f"{part} through {through}: served in {seconds:.1f} s; {limit}")
     if "goodput" in chosen:
         with Launcher(options.raft) as launcher:
             show_goodput(
