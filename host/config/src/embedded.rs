@@ -99,6 +99,15 @@ impl Sources {
         // These defaults depend on Cargo features, and on the package of the program.
         (reading.config.transport, reading.config.data) = (Transport::Tcp, PathBuf::new());
         reading.take_all(applies, &document, &variable, flags)?;
+        #[cfg(feature = "files")]
+        {
+            use crate::protective_variables::{check_file, check_process};
+            if self.reads_environment {
+                check_process(&reading.config)?;
+                crate::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
+            }
+            check_file(&document.file, &document.variables, &reading.config)?;
+        }
         if let Some(data) = &self.data {
             reading.config.data.clone_from(data);
         }
@@ -130,17 +139,8 @@ impl Sources {
 
     fn document(&self) -> Result<(&Path, Document), ConfigError> {
         #[cfg(feature = "files")]
-        {
-            use crate::protective_variables::{check_file, check_process};
-            if self.reads_environment {
-                check_process()?;
-                crate::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
-            }
-            if let Some(file) = &self.file {
-                let document = Document::open(Some(file))?;
-                check_file(&document.file, &document.variables)?;
-                return Ok((file, document));
-            }
+        if let Some(file) = &self.file {
+            return Ok((file, Document::open(Some(file))?));
         }
         Ok((Path::new(""), Document { file: "Node::builder".to_owned(), ..Document::default() }))
     }

@@ -8,8 +8,8 @@ use crate::local_node::{CONFIG_VARIABLE, DATA_VARIABLE, PACKAGE_SETTINGS};
 use crate::members::this_host::{self, Identify, Unidentified};
 use crate::resolution::{PACKAGE_DATA, Reading};
 use crate::{
-    ConfigError, Loaded, PASSWORD_VARIABLE, environment, parsing, protective_variables, strangers,
-    systemd, unquoted,
+    Config, ConfigError, Loaded, PASSWORD_VARIABLE, environment, parsing, protective_variables,
+    strangers, systemd, unquoted,
 };
 
 /// A configuration file, and the env file that has named it, if any.
@@ -89,10 +89,12 @@ fn read_here(
     own: Identify,
 ) -> Result<Loaded, ConfigError> {
     let Sources { file, document, service, service_file } = sources;
-    protective_variables::check_file(service_file, service)?;
-    protective_variables::check_file(&document.file, &document.variables)?;
-    protective_variables::check_process()?;
-    let reading = Reading::of(file, document, |name| sources.variable(name), flags, own)?;
+    let check = |config: &Config| {
+        protective_variables::check_file(service_file, service, config)?;
+        protective_variables::check_file(&document.file, &document.variables, config)?;
+        protective_variables::check_process(config)
+    };
+    let reading = Reading::of(file, document, |name| sources.variable(name), flags, own, check)?;
     let mut loaded = reading.finish(document);
     loaded.warnings.extend(strangers(std::env::vars_os()));
     let has_login = sources.variable(PASSWORD_VARIABLE).is_some()
@@ -114,7 +116,8 @@ pub fn read(
     flags: &[(&str, String)],
 ) -> Result<Loaded, ConfigError> {
     let document = parsing::parse(&file.display().to_string(), text)?;
-    protective_variables::check_file(&document.file, &document.variables)?;
+    let check =
+        |it: &Config| protective_variables::check_file(&document.file, &document.variables, it);
     let own = |_: &_| Err(Unidentified::Unlisted { unresolved: Vec::new() });
-    Ok(Reading::of(file, &document, environment, flags, own)?.finish(&document))
+    Ok(Reading::of(file, &document, environment, flags, own, check)?.finish(&document))
 }

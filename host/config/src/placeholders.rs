@@ -16,10 +16,12 @@ const EXPECTED: &str = "the value itself, but this is a variable, command or tem
 /// Returns the key whose value is a placeholder, and what was expected of it.
 ///
 /// A secret may be one while the other secret is real. Rotating it away passes through both states.
+/// People choose passwords such as `$ecret123`, so one from a file is taken as it is.
 pub(crate) fn find(config: &Config) -> Option<(&'static str, String)> {
-    if config.password.as_ref().is_some_and(is_placeholder) {
-        let key = if config.password_file.is_some() { password::FILE_KEY } else { password::KEY };
-        return Some((key, format!("{EXPECTED}; `openssl rand -hex 16` generates a password")));
+    if config.password_file.is_none() && config.password.as_ref().is_some_and(is_placeholder) {
+        let advice = "`openssl rand -hex 16` generates a password. If this one is real, put it into \
+                      client.password_file";
+        return Some((password::KEY, format!("{EXPECTED}; {advice}")));
     }
     let is_real = |secret: &secret::Secret| secret.get().is_some_and(|it| !is_placeholder(it));
     if is_real(&config.secret) || is_real(&config.second_secret) {

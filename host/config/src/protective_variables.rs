@@ -11,7 +11,8 @@ use crate::env_file::Variables;
 use crate::environment::is_of_orchestrator;
 use crate::local_node::PACKAGE_SETTINGS;
 use crate::misspelled_variables::{has_prefix, is_known};
-use crate::{ConfigError, KEYS, Key, password, secret, unquoted, values};
+use crate::tls::Mode;
+use crate::{Config, ConfigError, KEYS, Key, password, secret, unquoted, values};
 
 /// The beginnings of the keys without which a node is more open than its operator wants.
 const PROTECTIVE: [&str; 8] = [
@@ -55,9 +56,13 @@ pub(crate) fn is_credential(name: &str) -> bool {
 }
 
 /// Checks the names in an env file. Its parser has checked for comments.
-pub(crate) fn check_file(file: &str, variables: &Variables) -> Result<(), ConfigError> {
+pub(crate) fn check_file(
+    file: &str,
+    variables: &Variables,
+    config: &Config,
+) -> Result<(), ConfigError> {
     let values = variables.iter().map(|(name, (value, _))| (name.clone(), value.clone()));
-    match find_near_miss(&values.collect()) {
+    match find_near_miss(&values.collect(), config) {
         Some((name, why)) => {
             let place = format!("{file}:{}", variables[&name].1);
             Err(ConfigError::new(place, format!("{name}: {why}")))
@@ -67,12 +72,14 @@ pub(crate) fn check_file(file: &str, variables: &Variables) -> Result<(), Config
 }
 
 /// Checks the variables of this process.
-pub(crate) fn check_process() -> Result<(), ConfigError> {
+pub(crate) fn check_process(config: &Config) -> Result<(), ConfigError> {
     let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
     // systemd removes quotes, so the package's service looks for comments in its file instead.
     let is_packaged = Path::new(PACKAGE_SETTINGS).exists();
-    match find_near_miss(&variables).or_else(|| find_comment(&variables).filter(|_| !is_packaged)) {
+    match find_near_miss(&variables, config)
+        .or_else(|| find_comment(&variables).filter(|_| !is_packaged))
+    {
         Some((name, why)) => Err(ConfigError::new(format!("environment {name}"), why)),
         None => Ok(()),
     }
@@ -92,8 +99,12 @@ pub(crate) fn find_comment(variables: &BTreeMap<String, String>) -> Option<(Stri
     Some((name.clone(), why))
 }
 
-/// Finds an unknown variable that stands for a protective one. Returns its name, and why it is refused.
-pub(crate) fn find_near_miss(variables: &BTreeMap<String, String>) -> Option<(String, String)> {
+/// Finds an unknown variable that stands for a protection which `config` lacks. Returns its name, and
+/// why it is refused.
+pub(crate) fn find_near_miss(
+    variables: &BTreeMap<String, String>,
+    config: &Config,
+) -> Option<(String, String)> {
     let mut unknown = variables
         .iter()
         .filter(|(name, value)| !is_known(name) && !is_of_orchestrator(name, value));
@@ -105,12 +116,34 @@ pub(crate) fn find_near_miss(variables: &BTreeMap<String, String>) -> Option<(St
             return None;
         }
         let meant = key.variable();
-        let is_in_force = variables.get(&meant).and_then(|it| unquoted(it)) == Some(value);
         let why = format!(
             "unknown variable, so it would protect nothing; rename it to {meant}, or remove it"
         );
-        (!is_in_force).then(|| (name.clone(), why))
+        (!has_protection(config, key, value)).then(|| (name.clone(), why))
     })
+}
+
+/// Returns whether a node is protected in the way that setting `key` to `value` asks for, whichever
+/// source has done that.
+fn has_protection(config: &Config, key: &Key, value: String) -> bool {
+    let is_given = |secret: &secret::Secret| secret.get().is_some() || secret.file.is_some();
+    match key.name.trim_end_matches("_file") {
+        password::KEY => config.password.is_some() || config.password_file.is_some(),
+        "cluster.secret" => is_given(&config.secret),
+        "cluster.second_secret" => is_given(&config.second_secret),
+        "client.protected" if config.protected => true,
+        "tls.clients" if config.tls.clients == Mode::Required => true,
+        "tls.peers" if config.tls.peers == Mode::Required => true,
+        "tls.client_certificates" if config.tls.client_certificates => true,
+        "tls.certificate" => config.tls.certificate.is_some(),
+        "tls.key" => config.tls.key.is_some(),
+        "tls.authority" => config.tls.authority.is_some(),
+        _ => {
+            let mut wanted = config.clone();
+            (key.read)(&mut wanted, &Value::Given(value)).is_ok()
+                && (key.show)(&wanted) == (key.show)(config)
+        }
+    }
 }
 
 fn is_protective(key: &Key) -> bool {

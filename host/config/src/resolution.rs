@@ -41,7 +41,8 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    /// `own` tells which of the members this host is, if the node has no name.
+    /// `own` tells which of the members this host is, if the node has no name. `check` sees the values
+    /// as they were given, so that a misspelt variable is named rather than what is then missing.
     #[cfg(feature = "files")]
     pub fn of(
         file: &Path,
@@ -49,9 +50,11 @@ impl Reading {
         environment: impl Fn(&str) -> Option<String>,
         flags: &[(&str, String)],
         own: Identify,
+        check: impl FnOnce(&Config) -> Result<(), ConfigError>,
     ) -> Result<Reading, ConfigError> {
         let mut reading = Reading::new(file, document);
         reading.take_all(|_| true, document, &environment, flags)?;
+        check(&reading.config)?;
         reading.take_members(document, &environment)?;
         reading.complete(own)?;
         Ok(reading)

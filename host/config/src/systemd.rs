@@ -28,6 +28,8 @@ const COMMENT_IN_VALUE: &str = "a comment would become part of the value; put th
 const NOT_UTF_8: &str = "the value is not UTF-8, so systemd would ignore the whole file; save it as \
                          plain text in UTF-8";
 const ODD_BLANK: &str = "a no-break space does not separate options; replace it with a plain one";
+const AMBIGUOUS_BACKSLASH: &str =
+    "some versions of systemd remove a backslash within quotes; put the value into a file, and set";
 const CONTINUED: &str =
     "it continues an earlier line, which has an open quote or ends with a backslash";
 
@@ -41,9 +43,17 @@ pub(crate) struct Assignment<'a> {
     pub written: &'a str,
     /// The words after the quoted parts that begin after a blank, as a comment would.
     later_words: Vec<&'a str>,
+    /// Whether a backslash within quotes escapes nothing.
+    has_literal_backslash: bool,
 }
 
 impl Assignment<'_> {
+    /// Returns whether this is a credential with a backslash that systemd 239 removes, but later
+    /// versions keep.
+    fn is_ambiguous_credential(&self) -> bool {
+        is_credential(self.name) && self.has_literal_backslash
+    }
+
     /// Describes a value that the service would not get as it was meant.
     fn mistake(&self) -> Option<&'static str> {
         // A semicolon may separate members.
@@ -70,12 +80,21 @@ fn is_unreadable(letter: char) -> bool {
         || u32::from(letter) & 0xfffe == 0xfffe
 }
 
-/// Fails if systemd would drop this file or one of its lines, or make a comment part of a setting.
-/// The unit decides whether the file must exist.
+/// Fails if systemd would drop this file or one of its lines, make a comment part of a setting, or
+/// give a credential that depends on its version. The unit decides whether the file must exist.
 pub fn require_no_dropped_line(path: &Path) -> Result<(), ConfigError> {
     match fs::read(path) {
         // systemd accepts comments in any 8-bit encoding. Elsewhere the parser finds the replacements.
-        Ok(bytes) => parse(path.display(), &String::from_utf8_lossy(&bytes)).map(drop),
+        Ok(bytes) => {
+            let text = String::from_utf8_lossy(&bytes);
+            match parse(path.display(), &text)?.iter().find(|it| it.is_ambiguous_credential()) {
+                Some(Assignment { line, name, .. }) => Err(ConfigError::new(
+                    format!("{}:{line}", path.display()),
+                    format!("{name}: {AMBIGUOUS_BACKSLASH} {name}_FILE"),
+                )),
+                None => Ok(()),
+            }
+        }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) => Err(ConfigError::new(path.display(), format!("cannot be read: {error}"))),
     }
@@ -225,16 +244,17 @@ impl<'a> Scanner<'a> {
         }
         self.rest = start.chars();
         // A value is any number of quoted parts, and then the rest of the line.
-        let (line, quoted) = (self.line, self.quoted_parts());
+        let (line, (quoted, has_literal_backslash)) = (self.line, self.quoted_parts());
         let (follows_blank, rest) = (self.read_since(start).ends_with(BLANKS), self.rest.as_str());
         let value = quoted + &self.bare_value();
         let words = self.read_since(rest).split(BLANKS).skip(usize::from(!follows_blank));
         let (written, later_words) = (self.read_since(start).trim(), words.collect());
-        Some(Assignment { line, name, value, written, later_words })
+        Some(Assignment { line, name, value, written, later_words, has_literal_backslash })
     }
 
-    fn quoted_parts(&mut self) -> String {
-        let mut value = String::new();
+    /// Returns their text, and whether it has a backslash that escapes nothing.
+    fn quoted_parts(&mut self) -> (String, bool) {
+        let (mut value, mut has_literal_backslash) = (String::new(), false);
         while let Some(opening) = self.next_of(&[' ', '\t', '\'', '"']) {
             if BLANKS.contains(&opening) {
                 continue;
@@ -244,13 +264,19 @@ impl<'a> Scanner<'a> {
                     ('"', '\\') => match self.next() {
                         None | Some('\n') => {}
                         Some(escaped @ ('"' | '\\' | '`' | '$')) => value.push(escaped),
-                        Some(other) => value.extend(['\\', other]),
+                        Some(other) => {
+                            value.extend(['\\', other]);
+                            has_literal_backslash = true;
+                        }
                     },
-                    _ => value.push(letter),
+                    _ => {
+                        value.push(letter);
+                        has_literal_backslash |= letter == '\\';
+                    }
                 }
             }
         }
-        value
+        (value, has_literal_backslash)
     }
 
     fn bare_value(&mut self) -> String {

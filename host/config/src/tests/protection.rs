@@ -55,14 +55,18 @@ fn a_value_that_was_not_expanded_is_no_password() {
 }
 
 #[test]
-fn it_is_refused_from_every_source() {
+fn it_is_refused_from_every_source_but_a_password_file() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, format!("{COMMAND}\n")).expect("a file");
     for key in ["client.password", "cluster.secret", "cluster.second_secret"] {
         let variable = format!("RAFT_{}", key.to_uppercase().replace('.', "_"));
+        let path = file.path().to_str().expect("text");
+        match standalone(&[(&format!("{variable}_FILE"), path)]) {
+            Ok(loaded) => assert_eq!(loaded.config.password, Password::new(COMMAND)),
+            Err(error) => assert!(key != "client.password" && error.contains("not expanded")),
+        }
         for result in [
             standalone(&[(&variable, COMMAND)]),
-            standalone(&[(&format!("{variable}_FILE"), file.path().to_str().expect("text"))]),
             read(&format!("node.standalone = true\n{key} = '{COMMAND}'"), &[]),
             read(&format!("RAFT_STANDALONE=1\n{variable}='{COMMAND}'"), &[]),
         ] {
@@ -154,7 +158,8 @@ fn a_near_miss_of_a_protective_variable_is_refused() {
         ("RAFT_CLIENTS_LISTEN", "RAFT_CLIENT_LISTEN"),
         ("RAFT_CLUSTERID", "RAFT_CLUSTER_ID"),
     ] {
-        let error = read(&format!("RAFT_STANDALONE=1\n{name}=00000000000000c1"), &[]);
+        let open = [("RAFT_CLIENT_PROTECTED", "false")];
+        let error = read(&format!("RAFT_STANDALONE=1\n{name}=00000000000000c1"), &open);
         let error = error.expect_err(name);
         assert!(error.starts_with(&format!("f:2: {name}: unknown variable")), "{error}");
         assert!(error.contains(&format!("to {meant},")) && !error.contains("c1"), "{error}");
@@ -180,10 +185,23 @@ fn other_variables_are_no_near_miss() {
         ("CRAFT_CLIENT_PASSWORD", "i"),
         ("REDIS_PASSWORD", "j"),
         ("RAFT_TLS_CLIENT", ""),
-        ("RAFT_SECRET", REAL),
-        ("RAFT_CLUSTER_SECRET", REAL),
     ]);
-    assert_eq!(find_near_miss(&variables), None);
+    assert_eq!(find_near_miss(&variables, &Config::default()), None);
+}
+
+#[test]
+fn a_near_miss_is_no_mistake_if_the_node_has_that_protection() {
+    for (line, variable, is_accepted) in [
+        ("RAFT_SECRET=one\nRAFT_PROTECTED_MODE=yes", ("RAFT_CLUSTER_SECRET", REAL), true),
+        ("RAFT_REQUIREPASS=one", ("RAFT_CLIENT_PASSWORD", "other"), true),
+        ("RAFT_REQUIREPASS=one", ("RAFT_CLUSTER_SECRET", REAL), false),
+        ("RAFT_CLIENTS_LISTEN=127.0.0.1:7005", ("RAFT_CLIENT_LISTEN", "127.0.0.1:7005"), true),
+        ("RAFT_CLIENTS_LISTEN=127.0.0.1:7005", ("RAFT_CLIENT_LISTEN", "0.0.0.0:7005"), false),
+        ("RAFT_TLS_CLIENT=required", ("RAFT_TLS_CLIENTS", "allowed"), false),
+    ] {
+        let error = read(&format!("RAFT_STANDALONE=1\n{line}"), &[variable]).err();
+        assert_eq!(error.map(|it| it.contains("unknown variable")), (!is_accepted).then_some(true));
+    }
 }
 
 #[test]

@@ -78,6 +78,19 @@ fn a_service_does_not_start_with_a_value_that_is_misread() {
 }
 
 #[test]
+fn a_credential_has_the_same_value_under_every_systemd() {
+    for name in ["RAFT_CLIENT_PASSWORD", "RAFT_CLUSTER_SECRET"] {
+        for value in [r"'hush\b'", r"'hush\\b'", r#""hush\b""#] {
+            let error = at_start(format!("{name}={value}").as_bytes()).expect_err(value);
+            assert!(error.ends_with(&format!("{name}_FILE")) && !error.contains("hush"), "{error}");
+        }
+        for value in [r"hush\\b", r#""hush\\b\$""#] {
+            assert_eq!(at_start(format!("{name}={value}").as_bytes()), Ok(()), "{value}");
+        }
+    }
+}
+
+#[test]
 fn a_service_that_gets_all_its_settings_starts() {
     for text in [
         &b"# caf\xe9\nRAFT_CLIENT_PASSWORD=$a\\b\r\n"[..],
