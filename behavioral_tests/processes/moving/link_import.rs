@@ -118,6 +118,22 @@ fn files_come_in_whole_or_not_at_all() {
 }
 
 #[test]
+fn an_imported_default_never_locks_the_backups_out() {
+    let (cluster, directory) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
+    assert_eq!(cluster.ask(1, &["acl", "setuser", "default", ">word"]), ok());
+    let data = directory.path().join("data.aof");
+    std::fs::write(&data, commands("SET k 1")).unwrap();
+    for (rules, is_left_out) in
+        [("off", true), ("on >word ~* +@all -@admin", true), ("on >word ~* +@all -flushall", false)]
+    {
+        let users = format!("user default {rules}\n");
+        std::fs::write(directory.path().join("users.acl"), users).unwrap();
+        let output = import(&cluster, &data).arg("--replace").env("RAFT_PASSWORD", "word").output();
+        assert_eq!(done(&output.unwrap()).contains("default was left out"), is_left_out, "{rules}");
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn after_a_killed_import_nothing_is_served_and_the_same_command_goes_on() {
     let (cluster, directory) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());

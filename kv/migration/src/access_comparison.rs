@@ -18,7 +18,7 @@ use crate::source_server::{Server, TIMEOUT};
 /// How one server protects its data: its password, TLS and users.
 pub struct Protection {
     pub client: Client,
-    is_ours: bool,
+    pub is_ours: bool,
     /// Whether clients have to log in. This is checked separately, since a node's password appears
     /// in no list of users.
     pub requires_password: bool,

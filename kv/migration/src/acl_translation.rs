@@ -4,6 +4,7 @@
 use client::{Client, Reply};
 use messages::Level;
 use store::arguments::{self, Arguments};
+use store::categories::ADMIN;
 use store::rows::{self, NO_KEYS};
 use store::scope::DATABASES;
 use store::users::rule::UNKNOWN_NAME;
@@ -22,6 +23,10 @@ const RECATEGORIZED_COMMANDS: [(&str, &str, &str); 3] = [
     ("wait", "@keyspace @slow", "@keyspace @connection @blocking"),
     ("role", "@dangerous @fast", "@admin"),
 ];
+
+/// The note for a `default` that was left out because it [would refuse backups](AclUser::would_refuse_backups).
+pub const DEFAULT_WOULD_REFUSE_BACKUPS: &str = "The user default was left out, since backups and raft \
+    status log in with its password. Give the cluster a secret, and then restrict default yourself.";
 
 /// An ACL user, with its rules as text.
 #[derive(Clone)]
@@ -105,6 +110,26 @@ impl AclUser {
     /// Returns whether anyone can log in as this user without a password.
     pub fn needs_no_password(&self) -> bool {
         self.has("on") && self.has("nopass")
+    }
+
+    /// Returns whether this is a `default` that would refuse the backups of a cluster, which log in
+    /// with its password unless they have its secret.
+    pub fn would_refuse_backups(&self) -> bool {
+        if !self.is_default() || client::login::passwords().is_none() {
+            return false;
+        }
+        let mut dry_run_store = DryRunStore::at_level(Level::NEWEST);
+        let mut account = AclUser { name: b"0".into(), ..self.clone() };
+        account.translate(is_unknown_here);
+        let _ = dry_run_store.apply_setuser(&account.request()); // the caller reports invalid rules
+        let users = dry_run_store.users();
+        let claim = AccessRequest::new(
+            "raft.backup|begin",
+            ADMIN.with_implied(),
+            &NO_KEYS,
+            Arguments::none(),
+        );
+        users.named(b"0").is_some_and(|(id, user)| !user.is_on || users.admit(id, claim).is_err())
     }
 
     /// Returns whether this is the unmodified `default` user of a new server.

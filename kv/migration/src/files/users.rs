@@ -11,7 +11,7 @@ use messages::Level;
 use store::Store;
 
 use super::source::lines;
-use crate::acl_translation::{self, AclUser};
+use crate::acl_translation::{self, AclUser, DEFAULT_WOULD_REFUSE_BACKUPS};
 use crate::dry_run_store::DryRunStore;
 use crate::inventory::may_ask_password;
 use crate::quoting::quote_word;
@@ -25,6 +25,9 @@ const UNSUPPORTED_NAMES: &str = "host: post stralgo commandlog clusterscan scrip
     client|import-source cluster|flushslot cluster|migrateslots cluster|getslotmigrations \
     cluster|cancelslotmigrations @array @search @json @timeseries @bloom @cuckoo @cms @topk @tdigest";
 
+const DEFAULT_WOULD_REMOVE_PASSWORD: &str =
+    "The user default was not imported, nor were its rules, since that would remove the password.";
+
 /// The users of an ACL file.
 pub struct Users {
     /// The file's name, for messages.
@@ -34,8 +37,8 @@ pub struct Users {
     pub requests: Vec<Vec<u8>>,
     /// A sentence for each rule that was added or left out.
     pub notes: Vec<String>,
-    /// Whether the file has a user `default` that needs no password.
-    has_open_default: bool,
+    /// The note that says why the file's `default` must not replace one that has a password.
+    objection_to_default: Option<&'static str>,
 }
 
 impl Users {
@@ -43,8 +46,8 @@ impl Users {
         let (name, lines) = (path.display().to_string(), lines(path)?);
         let (mut requests, mut seen) = (Vec::new(), BTreeSet::new());
         let (mut notes, mut without_channels) = (Vec::new(), Vec::new());
-        let (mut dry_run_store, mut has_open_default) =
-            (DryRunStore::at_level(Level::NEWEST), false);
+        let (mut dry_run_store, mut objection_to_default) =
+            (DryRunStore::at_level(Level::NEWEST), None);
         for (number, line) in &lines {
             let wrong = |cause: String| {
                 let advice = "correct it, or skip the file with --drop users";
@@ -64,7 +67,11 @@ impl Users {
             let refused =
                 |error: String| wrong(format!("user {user}: {}", redact_error(&error, &given)));
             let request = dry_run_store.apply_setuser(&account.request()).map_err(refused)?;
-            has_open_default |= account.is_default() && account.needs_no_password();
+            if account.is_default() && account.needs_no_password() {
+                objection_to_default = Some(DEFAULT_WOULD_REMOVE_PASSWORD);
+            } else if account.would_refuse_backups() {
+                objection_to_default = Some(DEFAULT_WOULD_REFUSE_BACKUPS);
+            }
             requests.push((account.is_default(), request));
             without_channels
                 .extend((given.has("on") && !given.has_channel_rules()).then_some(given));
@@ -76,14 +83,14 @@ impl Users {
         }
         requests.sort_by_key(|(is_default, _)| *is_default);
         let requests = requests.into_iter().map(|(_, request)| request).collect();
-        Ok(Users { name, requests, notes, has_open_default })
+        Ok(Users { name, requests, notes, objection_to_default })
     }
 
-    /// Leaves out a user `default` that would remove the password of the cluster at these addresses.
+    /// Leaves out a user `default` that would remove the password of the cluster at these addresses,
+    /// or make it useless for backups.
     pub fn keep_password(&mut self, at: Option<&str>) {
-        if std::mem::take(&mut self.has_open_default) && may_ask_password(at) {
+        if let Some(note) = self.objection_to_default.take().filter(|_| may_ask_password(at)) {
             self.requests.pop();
-            let note = "The user default was not imported, since that would remove the password.";
             self.notes.push(note.to_owned());
         }
     }

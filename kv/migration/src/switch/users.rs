@@ -25,6 +25,12 @@ pub fn choose(
         }
         listed => listed?,
     };
+    if access.to.is_ours
+        && access.to.requires_password
+        && accounts.pop_if(|account| account.would_refuse_backups()).is_some()
+    {
+        say(acl_translation::DEFAULT_WOULD_REFUSE_BACKUPS);
+    }
     // Validate before prompting, since an idle connection may be closed meanwhile.
     let outcomes = access.validate_users(&mut accounts);
     access.differences().iter().for_each(|text| say(text));
