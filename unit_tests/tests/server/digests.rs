@@ -82,9 +82,13 @@ impl<const N: usize> Nodes<N> {
                 for &other in there.iter().filter(|other| **other != place) {
                     self.nodes[other].on_report(id(place), report.clone(), Term(1), now);
                     let holds_data = |node| Some(node) != self.witness.map(id);
-                    let found =
-                        self.nodes[other].without_majority(id(other), &members, holds_data, now);
-                    self.undecided[other] = found.or(self.undecided[other]);
+                    let node = &mut self.nodes[other];
+                    if node.finding(id(other), &members).is_some() {
+                        node.on_decided();
+                    } else {
+                        let found = node.without_majority(id(other), &members, holds_data, now);
+                        self.undecided[other] = found.or(self.undecided[other]);
+                    }
                 }
             }
             for &place in there.iter().filter(|place| Some(**place) != self.witness) {

@@ -192,6 +192,7 @@ impl Pair {
     }
 
     /// The key's deadline; most keys have none.
+    #[inline]
     pub fn deadline(&self) -> Option<Deadline> {
         match &self.body {
             Body::ShortString(short) => short.deadline(),

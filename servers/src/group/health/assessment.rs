@@ -1,6 +1,6 @@
 //! Gathers the [vitals](super::member_health) of this node and, at a leader, of all members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use messages::health::DataCondition;
@@ -27,16 +27,16 @@ impl<'a> Assessment<'a> {
     /// Returns the details of this node's health that the public `Status` omits.
     pub fn self_check(&self, program: ProgramCheck, leader_log_time: Option<LogTime>) -> SelfCheck {
         let (replica, log) = (self.view.replica(), self.view.replica().log());
-        let emptied_ago = replica.membership().all().filter_map(|node| {
-            Some((
-                node,
-                Micros(
-                    leader_log_time?
-                        .0
-                        .saturating_sub(replica.log().data_directory_emptied_at(node)?.0),
-                ),
-            ))
-        });
+        // Only a leader knows these, and the status is published after most turns.
+        let (mut emptied_ago, mut one_way) = (BTreeMap::new(), BTreeSet::new());
+        if self.view.leads() {
+            for node in replica.membership().all() {
+                if let Some((now, at)) = leader_log_time.zip(log.data_directory_emptied_at(node)) {
+                    emptied_ago.insert(node, Micros(now.0.saturating_sub(at.0)));
+                }
+                one_way.extend(self.view.is_one_way(node).then_some(node));
+            }
+        }
         let (mut counted_incarnations, mut counted_generations) =
             (BTreeMap::new(), BTreeMap::new());
         for node in replica.membership().followers(replica.id) {
@@ -61,14 +61,10 @@ impl<'a> Assessment<'a> {
             is_disputed: self.own.is_disputed(),
             readiness,
             refusal: program.refusal,
-            emptied_ago: emptied_ago.collect(),
+            emptied_ago,
             counted_incarnations,
             counted_generations,
-            one_way: replica
-                .membership()
-                .all()
-                .filter(|node| self.view.is_one_way(*node))
-                .collect(),
+            one_way,
             unknown_callers: unknown.map(|(node, at, _)| (node, at.join(" or "))).collect(),
             versions: program.versions,
             kind: self.view.kind_of(replica.id),

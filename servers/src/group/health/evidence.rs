@@ -31,20 +31,23 @@ impl Assessment<'_> {
             self.view.voters_heard_by(*node).is_none()
                 || self.tables.new_voters.contains(*node, self.view.now)
         };
-        let links =
-            members.all().flat_map(|from| members.followers(from).map(move |to| (from, to)));
+        let all = Vec::from_iter(members.all());
+        let links = all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to)));
         Evidence {
-            witnesses: members
-                .all()
+            witnesses: all
+                .iter()
+                .copied()
                 .filter(|it| self.view.kind_of(*it) == NodeKind::Witness)
                 .collect(),
             has_abandoned_node: !replica.log().roles().abandoned.is_empty(),
             is_data_disputed: self.own.is_disputed(),
             is_leader_new: !self.view.has_committed_as_leader(),
-            full: members.all().filter(is_full).collect(),
-            unsound: members.all().filter(is_unsound).collect(),
+            full: all.iter().copied().filter(is_full).collect(),
+            unsound: all.iter().copied().filter(is_unsound).collect(),
             refusing_clients: self.tables.access.refusing_members().to_vec(),
-            broken_links: links.filter(|(from, to)| self.is_broken(*from, *to)).collect(),
+            broken_links: links
+                .filter(|(from, to)| from != to && self.is_broken(*from, *to))
+                .collect(),
             unreported: members.others(replica.id).filter(is_unreported).collect(),
             obstacle: self.obstacle(lacks_snapshots),
         }

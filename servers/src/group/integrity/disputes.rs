@@ -16,18 +16,25 @@ const FOLLOWER_DELAY: Micros = Micros(2_000_000);
 const FOLLOWER_DELAY_ELECTIONS: u64 = 3;
 
 impl DataChecks {
-    /// Begins, advances or ends a dispute after the digests were compared.
+    /// Begins, advances or ends a dispute after the digests were compared. `has_majority` says
+    /// whether a majority has decided the comparison.
     pub(super) fn advance_dispute(
         &mut self,
         view: ClusterView,
+        has_majority: bool,
         is_snapshot_intact: bool,
         outbox: &mut Outbox,
     ) {
         let (replica, stage) = (view.replica(), view.settings.first_dispute_stage);
-        let witness = view.roster().voters().find(|voter| !view.kind_of(*voter).holds_data());
-        let holds_data = |node| Some(node) != witness;
-        let members = replica.membership();
-        match self.digests.without_majority(replica.id, members, holds_data, view.now) {
+        let undecided = if has_majority {
+            self.digests.on_decided();
+            None
+        } else {
+            let witness = view.roster().voters().find(|voter| !view.kind_of(*voter).holds_data());
+            let holds_data = |node| Some(node) != witness;
+            self.digests.without_majority(replica.id, replica.membership(), holds_data, view.now)
+        };
+        match undecided {
             Some(WithoutMajority::Unopposed) => self.record(HealthEvent::Unopposed, outbox),
             Some(WithoutMajority::Tie)
                 if !self.own.is_disputed()
@@ -44,7 +51,6 @@ impl DataChecks {
             && view.now >= self.rebuild_at
         {
             // Without intact files, the state in memory may be the only correct copy.
-
             let stage = if is_snapshot_intact { Dispute::RebuildDue } else { Dispute::Lasting };
             self.record(HealthEvent::Disputed(stage), outbox);
         }

@@ -224,11 +224,12 @@ impl DataChecks {
         }
         self.advance_checked_snapshot(view, is_deep, applier, snapshots);
         let finding = self.digests.finding(replica.id, replica.membership());
+        let has_majority = finding.is_some();
         if let Some(finding) = finding.filter(|it| is_stable || *it == HealthEvent::Agreed) {
             self.record(finding, outbox);
         }
         if is_stable {
-            self.advance_dispute(view, snapshots.local.is_file_intact(), outbox);
+            self.advance_dispute(view, has_majority, snapshots.local.is_file_intact(), outbox);
         }
     }
 

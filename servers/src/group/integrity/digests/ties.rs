@@ -21,8 +21,13 @@ pub enum WithoutMajority {
 }
 
 impl Digests {
-    /// Returns what the last deep check says of the node `id`, once no other digest is expected.
-    /// `holds_data` tells data nodes from a witness.
+    /// Notes that a majority has decided the newest check.
+    pub fn on_decided(&mut self) {
+        self.undecided_since = None;
+    }
+
+    /// Returns what the last deep check says of the node `id` if no majority has decided it, once no
+    /// other digest is expected. `holds_data` tells data nodes from a witness.
     pub fn without_majority(
         &mut self,
         id: NodeId,
@@ -30,10 +35,6 @@ impl Digests {
         holds_data: impl Fn(NodeId) -> bool,
         now: Time,
     ) -> Option<WithoutMajority> {
-        if self.finding(id, members).is_some() {
-            self.undecided_since = None;
-            return None;
-        }
         let own = self.deep()?;
         let (mut agreeing, mut has_rival) = (BTreeSet::new(), false);
         let (mut is_expected, mut is_computing) = (false, false);
