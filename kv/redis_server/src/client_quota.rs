@@ -69,6 +69,18 @@ impl RedisServer {
         self.clients.remove(client).inspect(AbortHandle::abort);
     }
 
+    /// Closes the connections whose password has been revoked since the last call. One that sends a
+    /// request finds that out itself, but subscribers, monitors and replicas send none.
+    pub(crate) fn close_revoked_connections(&self) {
+        let mirror = &self.access_control.mirror;
+        let version = if mirror.has_users() { mirror.users().version() } else { 0 };
+        if self.swept_users_version.replace(version) != version {
+            for client in self.clients.all().iter().filter(|it| it.login.end_if_revoked()) {
+                self.clients.remove(client.id).inspect(AbortHandle::abort);
+            }
+        }
+    }
+
     /// Returns whether a client that already `has` that many bytes may use `more`.
     pub(crate) fn has_room_for(&self, has: usize, more: usize) -> bool {
         has + more <= GUARANTEED_BYTES

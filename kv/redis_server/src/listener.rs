@@ -34,7 +34,7 @@ pub async fn serve<B: Backend>(
             tokio::join!(
                 user_sync::keep_users_synced(&task_server, &*task_backend),
                 parameter_sync::sync_on_witness(&task_server, &*task_backend),
-                maintenance::close_idle_connections(&task_server),
+                maintenance::close_stale_connections(&task_server),
                 maintenance::sample_rates(&task_server),
                 maintenance::log_script_flushes(&task_server, &*task_backend),
                 maintenance::run_background_saves(&task_server, &*task_backend),

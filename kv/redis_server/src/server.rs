@@ -124,6 +124,8 @@ pub struct RedisServer {
     pub(crate) shared_hub: Option<SharedHub>,
     /// The ID of the most recently accepted client.
     pub(crate) last_client_id: Cell<u64>,
+    /// The version of the users when the connections were last checked for revoked passwords.
+    pub(crate) swept_users_version: Cell<u64>,
     refused: Cell<u64>,
     pub(crate) protocol_warnings: ProtocolWarnings,
     refused_hosts: encryption::RefusedHosts,
@@ -196,6 +198,7 @@ impl RedisServer {
             link: link::LinkMonitor::default(),
             shared_hub: None,
             last_client_id: Cell::new(0),
+            swept_users_version: Cell::new(0),
             refused: Cell::new(0),
             protocol_warnings: ProtocolWarnings::default(),
             refused_hosts: encryption::RefusedHosts::default(),

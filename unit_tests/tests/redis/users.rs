@@ -389,6 +389,38 @@ acl setuser default {rules} => +OK"
 }
 
 #[test]
+fn revoking_a_password_closes_its_connections_except_the_one_that_revokes_it() {
+    for rules in ["resetpass >new", "<secret", "reset on >new +@all ~*"] {
+        let server = with_password();
+        let [mut revoking, mut old, mut idle, mut new] = [(); 4].map(|()| server.connect());
+        talk(&mut revoking, "auth secret => +OK\nacl setuser default >new => +OK");
+        talk(&mut old, "auth secret => +OK");
+        talk(&mut idle, "auth secret => +OK\nmonitor => +OK");
+        talk(&mut new, "auth new => +OK");
+        talk(&mut revoking, &format!("acl setuser default {rules} => +OK\nincr n => :1"));
+        talk(&mut new, "incr n => :2");
+        let _ = old.stream_is_closed_by(&pipeline("acl setuser default >secret\nincr n"));
+        let replies = old.rest_or_reset();
+        assert!(
+            replies.is_empty() || replies == b"-NOAUTH Authentication required.\r\n",
+            "{rules}"
+        );
+        idle.rest_or_reset();
+        talk(&mut server.connect(), &format!("auth secret => {WRONG}"));
+    }
+}
+
+#[test]
+fn a_connection_outlasts_changes_that_do_not_revoke_its_password() {
+    let server = open(|_| {});
+    let [mut admin, mut ann] = with_ann(&server, "+@all ~*");
+    for rules in [">other", "<other", "resetpass >pw", "nopass", ">pw", "off"] {
+        talk(&mut admin, &format!("acl setuser ann {rules} => +OK"));
+        talk(&mut ann, "get a => $-1");
+    }
+}
+
+#[test]
 fn only_rules_for_default_revoke_the_nodes_password_and_only_once() {
     let server = with_password();
     talk(

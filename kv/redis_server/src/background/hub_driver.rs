@@ -20,6 +20,7 @@ pub async fn drive_hub<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
         pending::<()>().await;
     });
     loop {
+        server.close_revoked_connections();
         let now = (server.settings.clock)();
         let (hub_requests, closed, deadline) = {
             let mut hub = shared_hub.hub.borrow_mut();

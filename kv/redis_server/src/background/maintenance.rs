@@ -16,10 +16,12 @@ use crate::server::runtime_config::IDLE_TIMEOUT;
 /// Interval of the maintenance tasks. Redis measures both idle times and rates in seconds.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Closes the connections that were idle for longer than `timeout`. Never returns.
-pub async fn close_idle_connections(server: &RedisServer) {
+/// Closes the connections whose password was revoked, or that were idle for longer than `timeout`.
+/// Never returns.
+pub async fn close_stale_connections(server: &RedisServer) {
     loop {
         lazy_timer::sleep(POLL_INTERVAL).await;
+        server.close_revoked_connections();
         let (seconds @ 1.., now) =
             (server.runtime_config.get(IDLE_TIMEOUT), (server.settings.clock)())
         else {

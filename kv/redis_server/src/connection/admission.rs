@@ -106,6 +106,7 @@ impl Admission {
             return Ok(transactions.queue(request, target));
         }
         login.set_users_fetched(users == UsersFetch::Succeeded);
+        login.end_if_revoked();
         let checked = login.check(|| target.required_claims(request));
         let policy = match checked {
             Ok(()) => self.fetch_policy_for(target, request),
@@ -144,6 +145,11 @@ impl Admission {
             Ok(Some(request)) => {
                 login.keep_anonymous_access();
                 target = classify(&request);
+                for mut claim in
+                    target.required_claims(&request).filter(|it| it.name == "acl|setuser")
+                {
+                    login.on_setuser(claim.arguments.shift(), claim.arguments);
+                }
                 bytes.splice(begin.., request);
             }
             Err(mut error) => {
@@ -199,7 +205,10 @@ impl Admission {
                 | Kind::Subscription(..) => may_be_stale.then_some(FetchPolicy::UnlessLeaderless),
                 _ => None,
             },
-            _ if target.changes_users() && login.is_anonymous() => Some(FetchPolicy::Always),
+            // Otherwise a revoked password could add itself again at a node that lags.
+            _ if target.changes_users() && (login.is_anonymous() || access_control.is_mirrored) => {
+                Some(FetchPolicy::Always)
+            }
             _ if !may_be_stale => None,
             RouteTarget::Invalid => None,
             RouteTarget::Store(command) if self.reads_locally && !command.is_write() => {

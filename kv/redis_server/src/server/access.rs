@@ -15,6 +15,7 @@ use servers::net::socket::Encryption;
 use states::{Role, Time};
 use store::users::mirror::UserMirror;
 use store::users::rule::PasswordHash;
+use store::users::user::User;
 use store::users::{DEFAULT_NAME, Refusal, UserId, Users};
 use subtle::ConstantTimeEq;
 
@@ -127,16 +128,19 @@ impl AccessControl {
 
     /// Returns whether a node password requires clients to log in: this node's own, or the
     /// passwords that all members have reported.
+    #[inline]
     pub fn needs_node_password(&self) -> bool {
         self.has_password() || self.mirror.requires_password()
     }
 
     /// Returns whether clients have to log in.
+    #[inline]
     pub fn is_locked(&self) -> bool {
         self.needs_node_password() || self.is_locked_by_users()
     }
 
     /// Returns whether the user `default` has a password, or is off.
+    #[inline]
     pub fn is_locked_by_users(&self) -> bool {
         self.mirror.has_users() && self.mirror.users().get(UserId::ANONYMOUS).is_none()
     }
@@ -213,10 +217,15 @@ impl AccessControl {
     pub fn verify(&self, name: &[u8], given: &PasswordHash) -> Option<UserId> {
         let users = self.mirror.users();
         let (id, user) = users.named(name).filter(|(_, user)| user.is_on)?;
-        let own_counts = name == DEFAULT_NAME && !users.node_passwords().are_revoked;
-        let is_right =
-            contains_hash(&user.passwords, given) || (own_counts && self.is_own_password(given));
-        (is_right || self.takes_any_password(&users, name)).then_some(id)
+        self.has_valid_password(&users, user, given).then_some(id)
+    }
+
+    /// Returns whether a password is right for one of these users, even if that is disabled.
+    pub fn has_valid_password(&self, users: &Users, user: &User, given: &PasswordHash) -> bool {
+        let own_counts = user.name == DEFAULT_NAME && !users.node_passwords().are_revoked;
+        contains_hash(&user.passwords, given)
+            || (own_counts && self.is_own_password(given))
+            || self.takes_any_password(users, &user.name)
     }
 
     /// Returns whether the users have not been fetched from the cluster since this node started.

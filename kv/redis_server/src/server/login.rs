@@ -8,8 +8,9 @@ use std::rc::Rc;
 
 use admin::Caller;
 use admin::server::audit::{Actor, User};
+use messages::Level;
 use states::Time;
-use store::users::rule::PasswordHash;
+use store::users::rule::{PasswordHash, Rule};
 use store::users::{AccessRequest, DEFAULT_NAME, Refusal, UserId};
 
 use super::access::{self, AccessControl, FetchPolicy};
@@ -19,6 +20,12 @@ pub struct Login {
     pub access_control: Rc<AccessControl>,
     pub peer_address: Option<SocketAddr>,
     identity: RefCell<Identity>,
+    /// The password of an [`Identity::User`], while its revocation would end the login.
+    password: Cell<Option<PasswordHash>>,
+    /// The version of the users that the password was last checked against.
+    checked_version: Cell<u64>,
+    /// Whether the client has itself asked to remove its password, and so stays logged in.
+    revokes_own_password: Cell<bool>,
     /// Whether the users have been fetched from the cluster since the last request arrived.
     are_users_fetched: Cell<bool>,
 }
@@ -30,6 +37,8 @@ enum Identity {
     /// not be asked.
     Unconfirmed(Vec<u8>, PasswordHash),
     User(UserId),
+    /// The password was revoked. The connection is about to be closed.
+    Revoked,
 }
 
 impl Login {
@@ -38,6 +47,9 @@ impl Login {
             access_control,
             peer_address,
             identity: RefCell::new(Identity::Anonymous),
+            password: Cell::new(None),
+            checked_version: Cell::new(0),
+            revokes_own_password: Cell::new(false),
             are_users_fetched: Cell::new(false),
         }
     }
@@ -45,21 +57,64 @@ impl Login {
     /// Logs in, and returns whether the password is correct. If not, the client keeps its identity.
     pub fn log_in(&self, name: &[u8], password: &[u8]) -> bool {
         let given = access::hash_password(password);
-        self.identity.replace(match self.access_control.verify(name, &given) {
-            Some(user) if self.are_users_fetched.get() => Identity::User(user),
-            Some(_) => Identity::Unconfirmed(name.to_vec(), given),
-            None => return false,
-        });
+        let Some(user) = self.access_control.verify(name, &given) else { return false };
+        match self.are_users_fetched.get() {
+            true => self.confirm(user, name, given),
+            false => self.set_identity(Identity::Unconfirmed(name.to_vec(), given)),
+        }
         true
+    }
+
+    fn confirm(&self, user: UserId, name: &[u8], given: PasswordHash) {
+        self.set_identity(Identity::User(user));
+        let users = self.access_control.mirror.users();
+        let has_password = !self.access_control.takes_any_password(&users, name);
+        self.password.set(has_password.then_some(given));
+        self.checked_version.set(users.version());
+    }
+
+    fn set_identity(&self, identity: Identity) {
+        self.identity.replace(identity);
+        self.password.set(None);
+        self.revokes_own_password.set(false);
     }
 
     /// Logs in a node or a subcommand that has proved the cluster's secret.
     pub fn log_in_as_node(&self) {
-        self.identity.replace(Identity::User(UserId::OPERATOR));
+        self.set_identity(Identity::User(UserId::OPERATOR));
     }
 
     pub fn log_out(&self) {
-        self.identity.replace(Identity::Anonymous);
+        self.set_identity(Identity::Anonymous);
+    }
+
+    /// Ends the login if its password has been revoked. Returns whether it has ended in that way.
+    pub fn end_if_revoked(&self) -> bool {
+        if self.access_control.mirror.has_users()
+            && let Some(given) = self.password.get()
+            && let users = self.access_control.mirror.users()
+            && self.checked_version.replace(users.version()) != users.version()
+            && let Some(user) = users.get(self.user_id())
+            && !self.access_control.has_valid_password(&users, user, &given)
+        {
+            match self.revokes_own_password.get() {
+                true => self.password.set(None),
+                false => self.set_identity(Identity::Revoked),
+            }
+        }
+        *self.identity.borrow() == Identity::Revoked
+    }
+
+    /// Notes the rules of this client's `ACL SETUSER`, with hashed passwords.
+    pub fn on_setuser<'a>(&self, name: &[u8], mut rules: impl Iterator<Item = &'a [u8]>) {
+        let removes_own = |word| match Rule::parse(word, Level::NEWEST) {
+            Ok(Rule::Reset | Rule::AnyPassword(_)) => true,
+            Ok(Rule::RemovePassword(hash)) => self.password.get() == Some(hash),
+            _ => false,
+        };
+        if self.name().is_some_and(|own| own == name) && rules.any(removes_own) {
+            self.revokes_own_password.set(true);
+        }
     }
 
     /// Logs an anonymous client in as `default`, so that it keeps its access even if it now sets a
@@ -77,8 +132,9 @@ impl Login {
         if are_users_fetched
             && self.is_unconfirmed()
             && let Some(user) = self.user()
+            && let Identity::Unconfirmed(name, given) = self.identity.replace(Identity::Anonymous)
         {
-            self.identity.replace(Identity::User(user));
+            self.confirm(user, &name, given);
         }
     }
 
@@ -94,7 +150,7 @@ impl Login {
             Identity::Unconfirmed(name, given) => {
                 name == DEFAULT_NAME && self.access_control.is_own_password(given)
             }
-            Identity::Anonymous => false,
+            Identity::Anonymous | Identity::Revoked => false,
         }
     }
 
@@ -122,6 +178,7 @@ impl Login {
     }
 
     /// Returns whether the client still has to log in.
+    #[inline]
     pub fn is_unauthenticated(&self) -> bool {
         self.is_anonymous() && self.access_control.is_locked()
     }
@@ -143,6 +200,7 @@ impl Login {
             }
             Identity::Unconfirmed(name, given) => self.access_control.verify(name, given),
             Identity::User(user) => Some(*user),
+            Identity::Revoked => None,
         }
     }
 

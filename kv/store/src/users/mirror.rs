@@ -40,11 +40,13 @@ struct Known {
 
 impl UserMirror {
     /// Returns whether a user may have been made or changed.
+    #[inline]
     pub fn has_users(&self) -> bool {
         self.0.has_users.load(Ordering::Acquire)
     }
 
     /// Returns whether the cluster requires every node to have a password.
+    #[inline]
     pub fn requires_password(&self) -> bool {
         self.0.has_reports.load(Ordering::Acquire) && self.users().node_passwords.is_required
     }
