@@ -7,13 +7,13 @@ use std::collections::VecDeque;
 use messages::LogIndex;
 
 use crate::protocol::arguments;
-use crate::protocol::limits::MAX_STEPS;
 
 /// Marks the chunk of a snapshot that holds the backlog.
 pub const MARK: &[u8] = b"backlog";
 
-/// The most steps behind which a slow request still runs. A single request never exceeds them.
-const MAX_BACKLOG_STEPS: u64 = MAX_STEPS as u64 / 8 * 9;
+/// The most steps behind which a slow request still runs. The largest entry does not count, so that a
+/// single long script or pipeline defers nothing.
+const MAX_BACKLOG_STEPS: u64 = 1 << 27;
 
 /// Entries share a record until it has this many steps, which keeps the records few.
 const STEPS_PER_RECORD: u64 = MAX_BACKLOG_STEPS / 128;
@@ -27,28 +27,27 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// Forgets the entries up to `applied`.
+    /// Forgets the entries up to `applied`. Returns whether the others have taken too much work.
     #[inline]
-    pub fn start_after(&mut self, applied: LogIndex) {
+    pub fn is_excessive_after(&mut self, applied: LogIndex) -> bool {
         while let Some((_, steps)) = self.records.pop_front_if(|(last, _)| *last <= applied) {
             self.total_steps -= steps;
         }
+        let largest = || self.records.iter().map(|(_, steps)| *steps).max().unwrap_or(0);
+        self.total_steps > MAX_BACKLOG_STEPS && self.total_steps - largest() > MAX_BACKLOG_STEPS
     }
 
     /// Counts the steps of a request in the entry at `index`.
     #[inline]
-    pub fn add(&mut self, index: LogIndex, steps: u64) {
-        let steps = steps.min(MAX_STEPS.into());
+    pub fn add(&mut self, index: LogIndex, steps: u32) {
+        let steps = u64::from(steps);
         self.total_steps += steps;
         match self.records.back_mut() {
-            Some(last) if last.1 < STEPS_PER_RECORD => *last = (index, last.1 + steps),
+            Some(last) if last.0 == index || last.1 < STEPS_PER_RECORD => {
+                *last = (index, last.1 + steps);
+            }
             _ => self.records.push_back((index, steps)),
         }
-    }
-
-    #[inline]
-    pub fn is_excessive(&self) -> bool {
-        self.total_steps > MAX_BACKLOG_STEPS
     }
 
     /// Returns the chunk for a snapshot, unless there is no backlog.
@@ -64,7 +63,8 @@ impl Backlog {
         let (records, []) = numbers.as_chunks() else { return None };
         let mut backlog = Backlog::default();
         for [last, steps] in records.iter().map(|record| record.map(u64::from_le_bytes)) {
-            backlog.total_steps += u64::from(u32::try_from(steps).ok()?);
+            backlog.total_steps =
+                backlog.total_steps.checked_add(steps).filter(|it| *it < 1 << 62)?;
             backlog.records.push_back((LogIndex(last), steps));
         }
         Some(backlog)

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::{Level, NodeId};
 
 use crate::protocol::arguments::{self, Arguments};
-use crate::protocol::limits::{MAX_REPLY, MAX_REQUEST, MAX_STEPS, MAX_UNSTAGED, MIN_STEPS};
+use crate::protocol::limits::{MAX_REPLY, MAX_REQUEST, MAX_UNSTAGED, MIN_STEPS};
 
 /// Marks the snapshot chunk that holds the [`Capacity`].
 pub(crate) const MARK: &[u8] = b"capacity";
@@ -426,7 +426,7 @@ impl Limits {
             overshoot: (data / 8).max(MIN_OVERSHOOT) as usize,
             reply: (data / 2).clamp(17 * MIB, MAX_REPLY as u64) as usize,
             scratch: data.clamp(32 * MIB, (data / 4).clamp(256 * MIB, 2048 * MIB)) as usize,
-            steps: (data * 4).clamp(MIN_STEPS.into(), MAX_STEPS.into()) as u32,
+            steps: (data * 4).clamp(MIN_STEPS.into(), 1 << 29) as u32,
         }
     }
 }

@@ -64,7 +64,7 @@ impl StateMachine for Store {
         self.begin_notifications(self.state.revision);
         let request = self.unwrap_signed(request);
         // A staged request could not be submitted again, and only a few fit into the memory.
-        if self.request.is_admitted && self.state.backlog.is_excessive() && staged.is_none() {
+        if self.request.is_behind_backlog && staged.is_none() {
             self.request.is_overloaded |= command_kinds::may_be_slow(self.view(), &request);
         }
         self.run_metered(command.len(), reply, |store, reply| match Transaction::of(&request) {
@@ -205,7 +205,7 @@ impl Scheduling for Store {
 
     fn on_admitted_after(&mut self, applied: LogIndex) {
         self.request.is_admitted = self.state.level >= Level::FIFTEENTH;
-        self.state.backlog.start_after(applied);
+        self.request.is_behind_backlog = self.state.backlog.is_excessive_after(applied);
     }
 
     fn on_resumed(&self) {
@@ -337,7 +337,7 @@ impl Store {
         self.evict_after_request();
         self.update_read_tracking();
         if self.request.is_admitted {
-            let steps = self.request.entry_meter.steps() as u64;
+            let steps = self.request.entry_meter.steps().try_into().unwrap_or(u32::MAX);
             self.state.backlog.add(Applied::index_of(self.state.revision), steps);
         }
         self.request.entry_meter.end_request(reply.len() - begin);

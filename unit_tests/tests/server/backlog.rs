@@ -8,8 +8,8 @@ use servers::machine::{Applied, StateMachine};
 use store::{Deferral, Store, arguments, transactions};
 use unit_tests::driver::Cluster;
 
-/// Number of costly scripts that exceed the backlog's limit of 9/8 of 2^29 steps.
-const TOO_MANY: usize = 170;
+/// Number of costly scripts that exceed the backlog's limit of 2^27 steps, besides the largest.
+const TOO_MANY: usize = 39;
 
 const COUNT: &str = "eval return(redis.call('incr','n')) 0";
 
@@ -71,6 +71,16 @@ fn a_script_is_deferred_behind_too_much_work_and_runs_when_it_is_sent_again() {
             assert_eq!(count[4], if deferral.is_some() { b'1' } else { b'2' }, "node {id}");
         }
     }
+}
+
+#[test]
+fn a_single_long_entry_defers_nothing() {
+    let (mut cluster, script) = (behind(0, Level::NEWEST), costly());
+    let pipeline = submit(&mut cluster, 1, &[&script[..]; 3 * TOO_MANY]);
+    let later = submit(&mut cluster, 1, &[&encoded(COUNT)]);
+    resume(&mut cluster);
+    assert_eq!(deferrals(&cluster, pipeline), [None; 3 * TOO_MANY]);
+    assert_eq!(deferrals(&cluster, later), [None]);
 }
 
 #[test]

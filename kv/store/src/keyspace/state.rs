@@ -88,6 +88,8 @@ pub struct Request {
     pub awaits_eviction: bool,
     /// Whether the entry has passed admission, and so counts towards the [`Backlog`].
     pub is_admitted: bool,
+    /// Whether that backlog was too large when the entry began.
+    pub is_behind_backlog: bool,
     /// Whether a request of the entry was deferred because of the backlog. Later requests must not
     /// overtake it.
     pub is_overloaded: bool,

@@ -16,6 +16,5 @@ pub const LEGACY_MAX_VALUE: usize = 4 << 20;
 /// refused. Once the replies to a pipeline exceed this, further queries in it are refused, too.
 pub const MAX_REPLY: usize = 64 << 20;
 
-/// The lowest and the highest limit on the work of a request, in steps.
+/// The lowest limit on the work of a request, in steps.
 pub const MIN_STEPS: u32 = 1 << 26;
-pub const MAX_STEPS: u32 = 1 << 29;
