@@ -415,13 +415,6 @@ impl Waiters {
                     (queue.available, queue.has_missed) = (0, true);
                 }
                 self.finish_if_ready(number);
-            } else if matches!(own, Outcome::Uncertain { .. }) {
-                // Close the client: nil would hide a lost element, a second attempt could take two,
-                // and worker libraries exit on an error that they do not know.
-                outbox
-                    .closed
-                    .push((waiter.inbox.client, "it is not known whether its pop took effect"));
-                self.remove(number);
             } else {
                 self.finish(number, own);
             }

@@ -202,12 +202,8 @@ impl<B: Backend> Connection<B> {
                 Box::pin(self.retry(deferral, batching, &mut outcome)).await?;
             }
 
-            if matches!(outcome, Some(Outcome::Uncertain { .. }))
-                && self.requests.attempts_blocking_write()
-            {
-                // Close the connection, as the hub does: worker libraries exit on an error reply
-                // that they do not know.
-                return Err(io::ErrorKind::ConnectionAborted.into());
+            if self.resends.is_refused(outcome.as_ref()) {
+                Box::pin(self.on_refusal(outcome.as_ref())).await?;
             }
 
             self.update_session_after_batch(outcome.as_ref());
@@ -217,11 +213,8 @@ impl<B: Backend> Connection<B> {
                 Box::pin(self.fetch_and_compose(outcome.as_ref())).await?;
             }
             let was_executed = matches!(outcome, None | Some(Outcome::Done { .. }));
+            self.resends.end_batch(self.has_further_input());
             let has_protocol_error = self.end_batch_and_report_protocol_error();
-            if self.resends.is_invited() {
-                Box::pin(self.close_if_refused_pipeline_continues()).await?;
-            }
-            self.end_pipeline_if_complete();
             if outcome.is_none() && !has_protocol_error && self.may_delay_flush() {
                 continue;
             }

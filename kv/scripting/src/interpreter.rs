@@ -44,9 +44,9 @@ const GARBAGE_ALLOWANCE_BYTES: usize = 512 << 10;
 /// [evicted](Programs::evict).
 const MAX_CACHE_GROWTH: usize = 16 << 20;
 
-/// The memory of libraries beyond which the Lua state is discarded. Only libraries that were loaded
-/// below level 15 can need so much.
-const MAX_LIBRARY_BYTES: usize = 64 << 20;
+/// The memory of the programs in use beyond which the Lua state is discarded. Only libraries that
+/// were loaded below level 15 can need so much.
+const MAX_PINNED_BYTES: usize = 256 << 20;
 
 /// From level 12 on, the maximum size of an error message that `locate` rewrites.
 const MAX_REWORDED_ERROR_BYTES: usize = 64 << 10;
@@ -159,7 +159,7 @@ impl Interpreter {
         self.programs.evict(&self.lua);
         let is_collected = self.collect();
         self.pinned_bytes = self.live_bytes;
-        is_collected && self.pinned_bytes <= MAX_LIBRARY_BYTES
+        is_collected && self.pinned_bytes <= MAX_PINNED_BYTES
     }
 
     fn collect(&mut self) -> bool {

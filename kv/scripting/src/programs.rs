@@ -1,5 +1,5 @@
-//! The compiled programs of one Lua state. Scripts come and go, but a library stays for as long as
-//! its caller keeps the source, since calls do not pay for loading it again.
+//! The compiled programs of one Lua state. A program stays for as long as its caller keeps the
+//! source, since `EVALSHA` and `FCALL` do not pay for loading it again.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -69,10 +69,9 @@ impl Programs {
         Ok(compiled)
     }
 
-    /// Forgets all scripts, and the libraries that were deleted or replaced.
+    /// Forgets the programs that were evicted, deleted or replaced.
     pub fn evict(&mut self, lua: &Lua) {
-        let is_in_use = |source: &Arc<[u8]>| Arc::strong_count(source) > 1;
-        self.compiled.retain(|(_, is_library), (source, _)| *is_library && is_in_use(source));
+        self.compiled.retain(|_, (source, _)| Arc::strong_count(source) > 1);
         self.added_bytes = 0;
         lua.expire_registry_values();
     }

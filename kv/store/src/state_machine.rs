@@ -46,8 +46,8 @@ use crate::users::{UserId, mirror, owner};
 /// it tells a follower which entry has the batch's writes.
 pub const REVISION: &[u8] = b"\x01\x0draft.revision";
 
-const OVERLOADED: &str =
-    "TRYAGAIN too much work was ahead of this write; not applied, safe to repeat";
+/// Only a session's client sees this. `TRYAGAIN` would make it repeat a number that is used up.
+const OVERLOADED: &str = "ERR too much work was ahead of this write; not applied, safe to repeat";
 
 impl StateMachine for Store {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
@@ -338,7 +338,8 @@ impl Store {
         self.update_read_tracking();
         if self.request.is_admitted {
             let steps = self.request.entry_meter.steps().try_into().unwrap_or(u32::MAX);
-            self.state.backlog.add(Applied::index_of(self.state.revision), steps);
+            let index = Applied::index_of(self.state.revision);
+            self.state.backlog.add(index, steps, self.request.is_behind_backlog);
         }
         self.request.entry_meter.end_request(reply.len() - begin);
         self.request.is_applying = false;

@@ -88,3 +88,31 @@ fn the_error_of_a_script_is_no_refusal() {
     let lines = "eval return({err='LOADING\\32x'}) 0\nwatch a\nincr n";
     assert_eq!(send(&open(|_| {}), lines).unwrap(), ["-LOADING", "+OK", ":1"]);
 }
+
+#[test]
+fn the_refusal_of_a_part_never_closes_the_connection() {
+    // After a pause, the node cannot know that these requests continue a pipeline with a write.
+    let (codes, count) =
+        run("incr n\nwatch a\nincr n", (0, NO_LEADER), Unavailable::Loading, |_| false);
+    assert_eq!((&*codes.join(" "), &*count), ("-ERR -TRYAGAIN :1", ":1"));
+}
+
+#[test]
+fn an_uncertain_pop_closes_the_connection_unless_a_resend_would_repeat_another_write() {
+    let run = |lines, failing| {
+        let server = open(|_| {});
+        server.connect().text("rpush q 1");
+        server.script.passes_before_outcomes.store(failing, std::sync::atomic::Ordering::SeqCst);
+        server.script.outcomes.lock().unwrap().push_back(Outcome::Uncertain { position: None });
+        let codes = send(&server, lines).map(|it| it.join(" "));
+        (codes, server.script.batches.lock().unwrap().len())
+    };
+    for (lines, expected) in [
+        ("blpop q 0", None),
+        ("incr n\nblpop q 0", Some("-UNCERTAIN -UNCERTAIN")),
+        ("incr n\nwatch a\nblpop q 0", Some(":1 +OK -UNCERTAIN")),
+    ] {
+        let (_, batches) = run(lines, usize::MAX);
+        assert_eq!(run(lines, batches - 1).0.as_deref(), expected, "{lines}");
+    }
+}

@@ -202,7 +202,7 @@ fn a_node_that_lags_knows_new_passwords_and_permissions() {
     talk(&mut ann, "get a => $-1");
     unnoticed(&server, &mut admin, "acl setuser ann <pw >new");
     talk(
-        &mut ann,
+        &mut server.connect(),
         "auth ann pw => -WRONGPASS invalid username-password pair or user is disabled.\nauth ann new => +OK",
     );
 }

@@ -123,3 +123,15 @@ fn a_snapshot_in_the_middle_of_a_backlog_changes_no_deferral() {
     let sort = encoded("sort list store sorted");
     assert_eq!(apply(&mut store, TOO_MANY + 1, &sort), Some(Deferral::Overloaded));
 }
+
+#[test]
+fn writes_that_are_usually_quick_pass_only_until_they_have_added_much_work() {
+    let (range, unlink) = (encoded("setrange s 50000000 x"), encoded("unlink s"));
+    let mut cluster = behind(TOO_MANY, Level::NEWEST);
+    let tokens = [(); 40].map(|()| submit(&mut cluster, 1, &[&range, &unlink]));
+    resume(&mut cluster);
+    assert_eq!(deferrals(&cluster, tokens[0]), [None; 2]);
+    assert_eq!(deferrals(&cluster, tokens[39]), [Some(Deferral::Overloaded); 2]);
+    let later = submit(&mut cluster, 1, &[&range]);
+    assert_eq!(deferrals(&cluster, later), [None]);
+}

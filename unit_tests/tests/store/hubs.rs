@@ -283,14 +283,15 @@ fn a_time_out_waits_for_the_pop_that_is_under_way() {
 }
 
 #[test]
-fn a_pop_whose_outcome_is_unknown_closes_its_client() {
+fn a_pop_whose_outcome_is_unknown_is_not_tried_again() {
     let mut pair = Pair::new();
     let waiter = pair.sleeper(B, "blpop|q|0");
     pair.write(A, "rpush|q|one|two");
     let attempt = pair.attempt(B);
-    pair.nodes[B].hub.on_outcome(attempt.token, &Outcome::Uncertain { position: None }, pair.now);
+    let uncertain = Outcome::Uncertain { position: None };
+    pair.nodes[B].hub.on_outcome(attempt.token, &uncertain, pair.now);
     pair.settle(B);
-    assert_eq!((pair.closed(B), waiter.take_outcome(), pair.log.len()), (1, None, 1));
+    assert_eq!((waiter.take_outcome(), pair.log.len()), (Some(uncertain), 1));
 }
 
 #[test]

@@ -74,3 +74,14 @@ fn a_script_that_is_aborted_pays_for_loading_the_libraries_again() {
         assert_eq!(aborted, aborts_in_a_batch, "level {level}");
     }
 }
+
+#[test]
+fn a_script_that_is_aborted_pays_for_compiling_the_cached_scripts_again() {
+    let mut store = upgraded(Store::new());
+    for number in 0..16 {
+        run(&mut store, &format!("script load return({number})--{}", "x".repeat(500_000)));
+        store.advance(at(1));
+    }
+    let replies = (0..20).map(|_| run(&mut store, "eval return(('x'):rep(2^31-1)) 0"));
+    assert_eq!(replies.filter(|it| it.contains("of memory; not applied")).count(), 10);
+}

@@ -55,14 +55,7 @@ impl Promises {
     }
 
     pub fn on_wait_over(&mut self, waiting: &Waiting, outcome: &Outcome) -> Result<(), Violation> {
-        let Outcome::Done { replies, .. } = outcome else {
-            let is_told = matches!(outcome, Outcome::Uncertain { .. });
-            return if is_told {
-                Err("waiting: a client is told UNCERTAIN".into())
-            } else {
-                Ok(())
-            };
-        };
+        let Outcome::Done { replies, .. } = outcome else { return Ok(()) };
         match &replies[0][..] {
             b"*-1\r\n" if self.list.is_empty() || self.empty_before > waiting.begun => Ok(()),
             b"*-1\r\n" => Err("waiting: nil, although the list had an element all the time".into()),

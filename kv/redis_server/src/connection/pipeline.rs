@@ -164,6 +164,13 @@ impl Pipeline {
         self.full || self.protocol_error.is_some() || self.parked.is_some()
     }
 
+    /// Returns whether a request behind the batch has been parsed, in whole or in part.
+    pub fn has_more_than_batch(&self) -> bool {
+        self.pending.len() > self.batch_len
+            || self.parked.is_some()
+            || !self.parser.is_between_requests()
+    }
+
     /// Returns whether there is no complete request.
     pub fn is_empty(&self) -> bool {
         self.pending.is_empty()

@@ -120,8 +120,8 @@ impl<B: Backend> Connection<B> {
             if !self.client_session.reply_mode.advance() {
                 self.output.buffer.truncate(begin);
             } else if self.output.buffer.get(begin) == Some(&b'-') {
-                let error = (&mut self.output.buffer, begin);
-                self.resends.on_error((target, outcome), begin == first, error);
+                let place = (begin == first, self.has_further_input());
+                self.resends.on_error((target, outcome), place, (&mut self.output.buffer, begin));
             }
         }
         drop(executed);

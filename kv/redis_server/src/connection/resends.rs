@@ -20,7 +20,7 @@ const LOADING: &[u8] = b"-LOADING ";
 /// The code that replaces it. redis-py reports it to the application.
 const TRYAGAIN: &[u8] = b"-TRYAGAIN ";
 /// The codes after which go-redis resends a pipeline, if they are its first reply.
-const RESENT_IF_FIRST: [&[u8]; 2] = [TRYAGAIN, b"-CLUSTERDOWN "];
+const RESENT_IF_FIRST: [&[u8]; 3] = [LOADING, TRYAGAIN, b"-CLUSTERDOWN "];
 
 /// What has become of the pipeline that the current batch belongs to.
 #[derive(Default)]
@@ -31,8 +31,6 @@ pub struct Resends {
     may_have_applied: bool,
     /// Whether the server has refused the batch's large request, although the outcome has replies.
     pub is_large_request_refused: bool,
-    /// Whether a reply makes clients resend the pipeline.
-    is_invited: bool,
 }
 
 impl Resends {
@@ -44,65 +42,64 @@ impl Resends {
             && matches!(outcome, Some(Outcome::Done { .. } | Outcome::Uncertain { .. }));
     }
 
-    /// Examines the error that fills `out` from `begin` on, and changes its code if a resend would
-    /// repeat a write. `is_first` says whether it is the first reply of its batch.
+    /// Changes the code of the error that fills `out` from `begin` on, if a resend could repeat a
+    /// write. `is_first` says whether it is the first reply of its batch.
     #[cold]
     pub fn on_error(
-        &mut self,
+        &self,
         (target, outcome): (RouteTarget, Option<&Outcome>),
-        is_first: bool,
+        (is_first, has_further_input): (bool, bool),
         (out, begin): (&mut Vec<u8>, usize),
     ) {
         // A script can return any error, and its client gets that unchanged.
-        let is_servers = self.is_large_request_refused
+        let is_servers = self.is_refused(outcome)
             || matches!(target, RouteTarget::Server(_) | RouteTarget::Denied { .. });
-        if matches!(outcome, Some(Outcome::Done { .. })) && !is_servers {
+        if !is_servers || !(self.may_have_applied || has_further_input) {
             return;
         }
-        let has_code = |code: &[u8]| out[begin..].starts_with(code);
-        match (has_code(LOADING), self.may_have_applied) {
-            (true, true) => {
-                drop(out.splice(begin..begin + LOADING.len(), TRYAGAIN.iter().copied()))
-            }
-            (true, false) => self.is_invited = true,
-            (false, true) => {}
-            (false, false) => {
-                self.is_invited |=
-                    is_first && !self.is_continued && RESENT_IF_FIRST.into_iter().any(has_code);
-            }
+        let (codes, replacement) = match is_first && !self.is_continued {
+            true => (&RESENT_IF_FIRST[..], &b"-ERR "[..]),
+            false => (&[LOADING][..], TRYAGAIN),
+        };
+        if let Some(code) = codes.iter().find(|code| out[begin..].starts_with(code)) {
+            out.splice(begin..begin + code.len(), replacement.iter().copied());
         }
     }
 
-    /// Returns whether the client may resend the pipeline, so that no more of it must be applied.
+    /// Begins a new pipeline after an answered batch, unless more of the last one has arrived.
     #[inline]
-    pub fn is_invited(&self) -> bool {
-        self.is_invited
+    pub fn end_batch(&mut self, is_continued: bool) {
+        let may_have_applied = is_continued && self.may_have_applied;
+        *self = Resends { is_continued, may_have_applied, is_large_request_refused: false };
+    }
+
+    /// Returns whether the node has refused the batch.
+    #[inline]
+    pub fn is_refused(&self, outcome: Option<&Outcome>) -> bool {
+        self.is_large_request_refused || !matches!(outcome, None | Some(Outcome::Done { .. }))
     }
 }
 
 impl<B: Backend> Connection<B> {
-    /// Begins a new pipeline after an answered batch, unless more of the last one has arrived.
-    #[inline]
-    pub(super) fn end_pipeline_if_complete(&mut self) {
-        let is_continued = self.has_further_input();
-        let may_have_applied = is_continued && self.resends.may_have_applied;
-        self.resends = Resends { is_continued, may_have_applied, ..Resends::default() };
-    }
-
-    /// Closes the connection after a refusal if more of its pipeline has arrived. Refusing the rest
-    /// would not do, since any pause of the client looks like the pipeline's end.
-    pub(super) async fn close_if_refused_pipeline_continues(&mut self) -> io::Result<()> {
-        if let Poll::Ready(read) = poll_fn(|cx| Poll::Ready(self.poll_read_ahead(cx, 1))).await {
-            read?;
+    /// Prepares the replies to a batch that has failed. Fails if the client is to be closed instead.
+    pub(super) async fn on_refusal(&mut self, outcome: Option<&Outcome>) -> io::Result<()> {
+        // Worker libraries exit on an error that they do not know, but reconnect and pop again.
+        if matches!(outcome, Some(Outcome::Uncertain { .. }))
+            && self.requests.writes_only_by_blocking()
+            && !self.resends.may_have_applied
+        {
+            return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        self.client_session.should_close |= self.has_further_input();
-        Ok(())
+        // The replies depend on whether more of the pipeline has arrived.
+        match poll_fn(|cx| Poll::Ready(self.poll_read_ahead(cx, 1))).await {
+            Poll::Ready(read) => read,
+            Poll::Pending => Ok(()),
+        }
     }
 
+    /// Returns whether anything has arrived behind the current batch.
     #[inline]
-    fn has_further_input(&self) -> bool {
-        self.input.unparsed_bytes() > 0
-            || self.requests.size() > 0
-            || !self.requests.parser.is_between_requests()
+    pub(super) fn has_further_input(&self) -> bool {
+        self.input.unparsed_bytes() > 0 || self.requests.has_more_than_batch()
     }
 }

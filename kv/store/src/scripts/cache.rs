@@ -58,6 +58,11 @@ impl Cache {
         Some(rank)
     }
 
+    /// Returns the steps that it takes to compile all scripts.
+    pub fn price_of_compiling(&self) -> usize {
+        self.scripts.values().map(|(_, source)| scripting::price_of_compiling(&source.text)).sum()
+    }
+
     pub fn chunks(&self) -> impl Iterator<Item = Vec<u8>> {
         self.scripts.values().map(|((is_loaded, revision), source)| {
             arguments::encode([

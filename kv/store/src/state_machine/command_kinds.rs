@@ -50,7 +50,11 @@ pub fn hides_cost(command: &[u8], reply: &[u8]) -> bool {
 /// commands of the nodes and those of their operator never count as slow.
 #[cold]
 pub fn may_be_slow(view: View, request: &Arguments) -> bool {
-    let is_slow = |row: &Row| !row.listed_categories.intersects(FAST.union(STRING).union(ADMIN));
+    let exempt = match view.store.state.backlog.exempts_quick_requests() {
+        true => FAST.union(STRING).union(ADMIN),
+        false => ADMIN,
+    };
+    let is_slow = |row: &Row| !row.listed_categories.intersects(exempt);
     match Transaction::of(request) {
         Some(all) => all.calls(view).any(|(_, row, _)| is_slow(row)),
         None => table::resolve(request.clone(), view.store.state.level)

@@ -64,6 +64,16 @@ impl Pipeline {
         self.pending[..self.batch_len].iter().any(PendingRequest::attempts_blocking_write)
     }
 
+    /// Returns whether the batch has blocking writes, and no others.
+    pub fn writes_only_by_blocking(&self) -> bool {
+        let is_other_write = |held: &PendingRequest| {
+            held.kind.is_some_and(|it| it != RequestKind::Read) && !held.may_wait
+        };
+        self.hub_request().is_some()
+            || (self.attempts_blocking_write()
+                && !self.pending[..self.batch_len].iter().any(is_other_write))
+    }
+
     /// Ends the batch before the request at index `untried`; if that is 0, the first request
     /// becomes the whole batch. Also ends the batch before a write that follows a blocking read,
     /// since the store defers later writes only after a blocking write.

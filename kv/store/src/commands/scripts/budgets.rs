@@ -50,8 +50,10 @@ impl RunBudget {
             false => view.store.request.allowance.settle(self.is_write, &self.budget),
         }
         if self.budget.is_exhausted() && view.store.state.level >= Level::FIFTEENTH {
-            // The run has cost the engine its libraries, and their next calls do not pay for that.
-            view.charge(view.store.state.scripts.libraries.load_cost().map_or(0, |it| it.steps));
+            // The run has cost the engine its programs, and their next calls do not pay for that.
+            let scripts = &view.store.state.scripts;
+            view.charge(scripts.libraries.load_cost().map_or(0, |it| it.steps));
+            view.charge(scripts.cache.price_of_compiling());
         }
     }
 }
