@@ -282,6 +282,8 @@ fn a_killed_leader_is_replaced_long_before_any_election_timeout() {
     assert_eq!(first, 1, "the others' time is not over");
     assert_eq!(cluster.ask(1, &["SET", "key", "value"]), ok());
     cluster.caught_up();
+    // The followers may not have connected to each other yet.
+    await_some("health", || (cluster.status(1)["health"]["survives"] == 1).then_some(()));
     cluster.kill(1);
     let (next, _) = cluster.leader_after(term);
     assert_eq!(cluster.ask(next, &["GET", "key"]), bulk("value"));

@@ -2,8 +2,6 @@
 //! The leader requests a digest (checksum) of the state at some log index, and the nodes compare
 //! their results. Requires [`Level::TENTH`](crate::Level::TENTH).
 
-use std::fmt;
-
 use crate::outcomes::Fitness;
 use crate::{LogIndex, NodeId};
 
@@ -69,23 +67,23 @@ pub enum UpgradeConsent {
     HeldByArchiver,
 }
 
-/// A password's hash, salted with the cluster's id. It only serves to compare passwords, and is
-/// never shown, because guesses could be tested against it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct PasswordFingerprint(pub u64);
+/// A field in which 0.6.0 describes a node's settings. It is ignored, and sent as unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct RetiredField {
+    pub(crate) kind: u64,
+}
 
-/// Whom a node's own settings admit at its client port. The replicated users may overrule them.
+/// Which of the clients that its cluster admits a node refuses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum ClientAccess {
-    /// The node serves no clients of the store, or does not say.
+pub enum RefusedClients {
+    /// None, or the node does not say.
     #[default]
-    Unknown,
-    /// All clients.
-    Everyone,
-    /// The clients that connect over loopback.
-    Loopback,
-    /// The clients that have this password.
-    Password(PasswordFingerprint),
+    None,
+    /// Some of them. This also occurs while a rolling restart changes the settings, so the other
+    /// nodes must be free to restart.
+    Some,
+    /// All of them, since it cannot provide the protection that the cluster requires.
+    All,
 }
 
 /// The gravest reason why a node that is otherwise healthy would make a poor leader.
@@ -135,25 +133,17 @@ pub struct HealthReport {
     pub upgrade_consent: UpgradeConsent,
     /// Whether the sender is fit to serve clients and to lead.
     pub fitness: Fitness,
-    /// Whom the sender's settings admit at its client port.
-    pub client_access: ClientAccess,
+    /// Keeps the later fields in their place.
+    pub retired: RetiredField,
     /// Why the sender would rather not lead.
     pub handicap: Handicap,
+    /// Which clients the sender refuses because of its settings.
+    pub refused_clients: RefusedClients,
 }
 
-impl fmt::Debug for PasswordFingerprint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(redacted)")
-    }
-}
-
-impl ClientAccess {
-    /// Returns the node's own password, if it has one.
-    pub fn password(self) -> Option<PasswordFingerprint> {
-        match self {
-            ClientAccess::Password(password) => Some(password),
-            ClientAccess::Unknown | ClientAccess::Everyone | ClientAccess::Loopback => None,
-        }
+impl Default for RetiredField {
+    fn default() -> RetiredField {
+        RetiredField { kind: 1 }
     }
 }
 

@@ -1,10 +1,12 @@
-//! The password belongs to the cluster: nodes without it serve no data, and ACL rules revoke it.
+//! The cluster decides whom it admits, whatever one node's settings say (docs/security.md).
 
 use std::fs;
 use std::process::Output;
 
 use client::{Client, Reply};
+use tls::testing::CertificateAuthority;
 
+use super::encryption::{self, fails, succeeds, tool};
 use crate::cluster::sentinel::sentinel;
 use crate::common::cluster::{Cluster, ask, await_some, builder, bulk, ok};
 use crate::common::{TIMEOUT, raft};
@@ -38,91 +40,154 @@ fn restart(cluster: &mut Cluster, node: usize, password: &str) {
     cluster.start(node);
 }
 
-/// Waits until the log of a node holds at least this many reports about passwords.
-fn await_reports(cluster: &Cluster, node: usize, count: usize) {
-    await_some("the nodes' reports", || {
-        let files = cluster.data_directory(node).read_dir().ok()?.flatten().map(|file| file.path());
-        let segments = files.filter(|path| path.extension() == Some("log".as_ref()));
-        let log = Vec::from_iter(segments.flat_map(fs::read)).concat();
-        (memchr::memmem::find_iter(&log, "raft.password").count() >= count).then_some(())
-    });
+/// Starts three nodes that have the password `hush`, and one key.
+fn with_password(builder: &testbed::Builder) -> Cluster {
+    let mut cluster = Cluster::create(builder);
+    cluster.start_all();
+    let set =
+        || (logged_in(&cluster, 1, "hush").call(&["SET", "a", "1"]).ok()? == ok()).then_some(());
+    await_some("a write", set);
+    cluster
+}
+
+fn three() -> testbed::Builder {
+    builder(3, &[SECRET, (PASSWORD, "hush")])
+}
+
+#[track_caller]
+fn assert_only(cluster: &Cluster, password: &str, others: &[&str]) {
+    for node in cluster.all() {
+        let read = || logged_in(cluster, node, password).call(&["GET", "a"]).ok();
+        await_some("the value", || read().filter(|it| *it == bulk("1")));
+        assert_refused(&mut cluster.client(node), &["GET", "a"], "NOAUTH");
+        for other in others {
+            assert_refused(&mut cluster.client(node), &["AUTH", other], "WRONGPASS");
+        }
+    }
+}
+
+fn status(cluster: &Cluster) -> String {
+    String::from_utf8(run(cluster, 1, &[SECRET], "status").stdout).expect("text")
 }
 
 #[test]
-fn a_rebuilt_host_without_the_password_serves_no_data() {
-    let mut cluster = Cluster::bootstrap(3, &[SECRET, (PASSWORD, "hush")]);
-    cluster.start_all();
-    await_reports(&cluster, 1, 3);
-    assert_eq!(ask(&mut logged_in(&cluster, 1, "hush"), &["SET", "a", "1"]), ok());
+fn a_host_without_the_password_or_with_a_mistyped_one_asks_for_that_of_the_cluster() {
+    let mut cluster = with_password(&three());
+    restart(&mut cluster, 2, "hsuh");
+    assert_only(&cluster, "hush", &["hsuh"]);
+    await_some("health", || status(&cluster).contains("survives 1").then_some(()));
     cluster.kill(3);
     fs::remove_dir_all(cluster.data_directory(3)).expect("a directory");
     cluster.set(3, PASSWORD, "");
     cluster.start(3);
     assert_refused(&mut cluster.client(3), &["GET", "a"], "NOAUTH");
     cluster.log_where(3, |line| line.contains("this node has everything, and votes"));
-    for words in [&["GET", "a"][..], &["READONLY"], &["AUTH", "default", "any"], &["SYNC"]] {
-        assert_refused(&mut cluster.client(3), words, "NOAUTH this node has no password");
-    }
-    let status = String::from_utf8(run(&cluster, 1, &[SECRET], "status").stdout).expect("text");
-    assert!(status.contains("its cluster requires one"), "{status}");
-    assert!(!status.contains("opens the whole cluster"), "{status}");
+    assert_only(&cluster, "hush", &["hsuh"]);
+    let warnings = || status(&cluster).matches("client.password differs").count();
+    await_some("two warnings", || (warnings() == 2).then_some(()));
 
-    // Alone, it finds the requirement in its own files.
+    // Alone, it finds the password in its own files.
     cluster.kill_all();
     cluster.start(3);
-    assert_refused(&mut cluster.client(3), &["READONLY"], "NOAUTH this node has no password");
+    assert_refused(&mut cluster.client(3), &["READONLY"], "NOAUTH");
 }
 
 #[test]
-fn a_node_without_the_password_neither_leads_nor_is_relied_on() {
-    let mut cluster = Cluster::bootstrap(3, &[SECRET, (PASSWORD, "hush")]);
+fn a_new_cluster_whose_hosts_differ_waits_and_names_the_key() {
+    let mut cluster = Cluster::bootstrap(3, &[SECRET]);
+    cluster.set(1, PASSWORD, "hush");
     cluster.start_all();
-    await_reports(&cluster, 1, 3);
-    restart(&mut cluster, 3, "");
-    let at_1 = |cluster: &Cluster, line: &str| run(cluster, 1, &[SECRET], line);
-    await_some("the verdict", || {
-        let can_stop = at_1(&cluster, "status --can-stop 3").status.success();
-        let text = String::from_utf8(at_1(&cluster, "status").stdout).ok()?;
-        (can_stop && text.contains("survives 0 more") && !text.contains("leader 3")).then_some(())
+    cluster.log_where(2, |line| line.contains("have the same client.password"));
+    assert_refused(&mut cluster.client(2), &["SET", "a", "2"], "");
+    assert!(status(&cluster).contains("admits no clients"));
+    restart(&mut cluster, 2, "hush");
+    assert_refused(&mut cluster.client(3), &["SET", "a", "2"], "");
+    restart(&mut cluster, 3, "hush");
+    await_some("a write", || {
+        run(&cluster, 1, &[SECRET], "cli setnx a 1").status.success().then_some(())
     });
-    failed(&at_1(&cluster, "status --can-stop 2"), 69, "must keep running");
-    failed(&at_1(&cluster, "transfer 3"), 69, "can serve clients");
+    assert_only(&cluster, "hush", &[]);
+}
 
-    // Of the nodes 1 and 3, only the latter has the newest write, so it wins the election.
-    cluster.kill(1);
-    assert_eq!(ask(&mut logged_in(&cluster, 2, "hush"), &["SET", "a", "1"]), ok());
-    cluster.kill(2);
-    cluster.start(1);
-    await_some("another leader", || {
-        String::from_utf8(at_1(&cluster, "status").stdout).ok()?.contains("leader 1;").then_some(())
+#[test]
+fn editing_the_settings_replaces_the_password_and_closes_its_connections() {
+    let mut cluster = with_password(&three());
+    let mut old = logged_in(&cluster, 3, "hush");
+    restart(&mut cluster, 1, "new");
+    assert_only(&cluster, "hush", &["new"]);
+    restart(&mut cluster, 2, "new");
+    assert_only(&cluster, "new", &["hush"]);
+    assert_ne!(old.call(&["GET", "a"]).ok(), Some(bulk("1")));
+}
+
+#[test]
+fn an_edited_standalone_node_never_serves_the_former_password() {
+    let mut cluster = with_password(&builder(1, &[(PASSWORD, "hush")]));
+    restart(&mut cluster, 1, "new");
+    let mut early = cluster.client(1);
+    drop(early.call(&["AUTH", "hush"]));
+    drop(early.call(&["READONLY"]));
+    assert_ne!(early.call(&["GET", "a"]).ok(), Some(bulk("1")));
+    assert_only(&cluster, "new", &["hush"]);
+}
+
+#[test]
+fn the_clients_that_use_an_older_password_are_listed() {
+    let cluster = with_password(&builder(1, &[SECRET, (PASSWORD, "hush")]));
+    let mut old = logged_in(&cluster, 1, "hush");
+    assert_eq!(ask(&mut old, &["ACL", "SETUSER", "default", ">new"]), ok());
+    let _new = [(); 2].map(|()| logged_in(&cluster, 1, "new"));
+    let rows = done(&run(&cluster, 1, &[SECRET], "clients -o json"));
+    let rows: Vec<serde_json::Value> = serde_json::from_str(&rows).expect("JSON");
+    let count = |age| rows.iter().find(|row| row["password"] == age).map(|row| &row["connections"]);
+    assert_eq!([count("older"), count("newest")], [Some(&1.into()), Some(&2.into())]);
+}
+
+#[test]
+fn a_node_without_tls_is_closed_until_the_floor_is_lowered() {
+    let authority = CertificateAuthority::default();
+    let (mut cluster, trusted) = (encryption::bootstrap(3, &authority), authority.file());
+    cluster.start_all();
+    succeeds(&mut tool(&cluster, 1, &trusted, "cli set a 1"));
+    cluster.kill(3);
+    cluster.set(3, "RAFT_TLS_CLIENTS", "off");
+    cluster.set(3, "RAFT_PRIORITY", "9");
+    cluster.start(3);
+    assert_refused(&mut cluster.client(3), &["GET", "a"], "DENIED the cluster requires TLS");
+    cluster.log_where(3, |line| line.contains("tls.clients"));
+    let at_1 = |cluster: &Cluster, line| tool(cluster, 1, &trusted, line);
+    await_some("the verdict", || {
+        let (_, text) = encryption::outcome(&mut at_1(&cluster, "status"));
+        (text.contains("survives 0 more") && !text.contains("leader 3")).then_some(())
+    });
+    fails(&mut at_1(&cluster, "transfer 3"), "can serve clients");
+    fails(&mut at_1(&cluster, "status --can-stop 2"), "must keep running");
+    succeeds(&mut at_1(&cluster, "cli config set tls-floor off"));
+    await_some("the value", || {
+        cluster.client(3).call(&["GET", "a"]).ok().filter(|it| *it == bulk("1"))
     });
 }
 
-/// Starts three nodes, of which the preferred leader has another value of one variable. Checks that
-/// the cluster names that node and the key, and keeps clients away from it.
-fn assert_avoided(shared: (&'static str, &'static str), value: &str, key: &str) {
-    let mut cluster = Cluster::bootstrap(3, &[SECRET, shared]);
-    cluster.set(3, shared.0, value);
-    cluster.set(3, "RAFT_PRIORITY", "9");
+#[test]
+fn clients_are_kept_away_from_the_only_protected_node() {
+    let mut cluster = Cluster::bootstrap(3, &[SECRET, ("RAFT_CLIENT_PROTECTED", "false")]);
     cluster.start_all();
-    let at_1 = |cluster: &Cluster, line: &str| run(cluster, 1, &[SECRET], line);
-    let said = |line| String::from_utf8(at_1(&cluster, line).stdout).expect("text");
-    let status = await_some("the warning", || {
-        Some(said("status")).filter(|it| it.contains("node 3 has refused clients"))
+    assert_eq!(cluster.ask(1, &["SET", "a", "1"]), ok());
+    cluster.kill(3);
+    cluster.set(3, "RAFT_CLIENT_PROTECTED", "true");
+    cluster.set(3, "RAFT_PRIORITY", "9");
+    cluster.start(3);
+    await_some("the warning", || {
+        status(&cluster).contains("client.protected differs").then_some(())
     });
-    assert!(status.contains(key) && status.contains("survives 0 more"), "{status}");
-    let doctor = said("doctor");
-    assert!(doctor.contains("refuses-clients") && doctor.contains(key), "{doctor}");
-    failed(&at_1(&cluster, "transfer 3"), 69, "can serve clients");
-    failed(&at_1(&cluster, "status --can-stop 2"), 69, "must keep running");
-    await_some("a repair", || at_1(&cluster, "status --can-stop 3").status.success().then_some(()));
+    let doctor = String::from_utf8(run(&cluster, 1, &[SECRET], "doctor").stdout).expect("text");
+    assert!(doctor.contains("access-settings"), "{doctor}");
     let mut sentinel = Client::connect(&sentinel(&cluster, 1), TIMEOUT).expect("it listens");
-    let master = ask(&mut sentinel, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"]);
-    let address = cluster.address(3);
-    let (host, port) = address.rsplit_once(':').expect("HOST:PORT");
-    assert_ne!(master, Reply::Array(vec![bulk(host), bulk(port)]));
-    let replicas = ask(&mut sentinel, &["SENTINEL", "REPLICAS", "mymaster"]);
-    assert_eq!(format!("{replicas:?}").matches(&format!("{:?}", bulk("s-down-time"))).count(), 1);
+    await_some("a replica that is down", || {
+        let replicas = format!("{:?}", ask(&mut sentinel, &["SENTINEL", "REPLICAS", "mymaster"]));
+        (replicas.matches(&format!("{:?}", bulk("s-down-time"))).count() == 1).then_some(())
+    });
+    failed(&run(&cluster, 1, &[SECRET], "transfer 3"), 69, "can serve clients");
 
     // The node still votes.
     cluster.kill(2);
@@ -133,34 +198,8 @@ fn assert_avoided(shared: (&'static str, &'static str), value: &str, key: &str) 
 }
 
 #[test]
-fn clients_are_kept_away_from_a_node_with_another_password() {
-    assert_avoided((PASSWORD, "hush"), "hsuh", "client.password");
-}
-
-#[test]
-fn clients_are_kept_away_from_the_only_protected_node() {
-    assert_avoided(("RAFT_CLIENT_PROTECTED", "false"), "true", "client.protected");
-}
-
-#[test]
-fn a_node_that_is_ahead_in_a_rotation_may_lead() {
-    let mut cluster = Cluster::bootstrap(3, &[SECRET, (PASSWORD, "old")]);
-    cluster.start_all();
-    restart(&mut cluster, 3, "new");
-    cluster.log_where(3, |line| line.contains("this node has refused clients"));
-    done(&run(&cluster, 1, &[SECRET], "cli acl setuser default >new"));
-    cluster.log_where(3, |line| line.contains("this node no longer refuses clients"));
-    for line in ["transfer 3", "status --can-stop 2"] {
-        await_some(line, || run(&cluster, 1, &[SECRET], line).status.success().then_some(()));
-    }
-}
-
-#[test]
 fn a_rebuilt_witness_without_the_password_lets_no_stranger_in() {
-    let mut cluster = Cluster::create(&builder(3, &[SECRET, (PASSWORD, "hush")]).witness(true));
-    cluster.start_all();
-    await_reports(&cluster, 1, 2);
-    assert_eq!(ask(&mut logged_in(&cluster, 1, "hush"), &["SET", "a", "1"]), ok());
+    let mut cluster = with_password(&three().witness(true));
     let can_stop = |cluster: &Cluster| {
         run(cluster, 1, &[SECRET], "status --can-stop 2").status.success().then_some(())
     };
@@ -179,7 +218,7 @@ fn a_rebuilt_witness_without_the_password_lets_no_stranger_in() {
             "CONFIG SET timeout 1",
         ] {
             let words = Vec::from_iter(line.split(' '));
-            assert_refused(&mut cluster.admin(3), &words, "NOAUTH this node has no password");
+            assert_refused(&mut cluster.admin(3), &words, "NOAUTH");
         }
     };
     // It serves no data anyway, so the cluster still relies on it.
@@ -198,59 +237,38 @@ fn every_node_serves_while_a_password_is_added_and_dropped() {
     let assert_open = |cluster: &Cluster, nodes: &[usize]| {
         nodes.iter().for_each(|node| assert_eq!(cluster.ask(*node, &["GET", "a"]), bulk("1")));
     };
-    // Node 1 has had a password, but no longer has one when the others get theirs.
-    for (step, (node, password)) in
-        [(1, "hush"), (1, ""), (2, "hush"), (3, "hush")].iter().enumerate()
-    {
-        restart(&mut cluster, *node, password);
-        await_reports(&cluster, *node, step + 1);
-    }
-    assert_open(&cluster, &[1]);
     restart(&mut cluster, 1, "hush");
-    await_reports(&cluster, 1, 5);
-    assert_eq!(ask(&mut logged_in(&cluster, 1, "hush"), &["GET", "a"]), bulk("1"));
-    restart(&mut cluster, 1, "");
-    cluster.log_where(1, |line| line.contains("but its cluster requires one"));
     assert_refused(&mut cluster.client(1), &["GET", "a"], "NOAUTH");
+    assert_open(&cluster, &[2, 3]);
+    restart(&mut cluster, 2, "hush");
+    assert_only(&cluster, "hush", &[]);
+    restart(&mut cluster, 3, "hush");
 
-    done(&run(&cluster, 2, &[("RAFT_PASSWORD", "hush")], "cli acl setuser default nopass"));
-    assert_open(&cluster, &[1]);
-    assert_refused(&mut cluster.client(2), &["GET", "a"], "NOAUTH Authentication required.");
+    let mut operator = logged_in(&cluster, 2, "hush");
+    assert_eq!(ask(&mut operator, &["ACL", "SETUSER", "default", "nopass"]), ok());
+    restart(&mut cluster, 1, "");
+    assert_only(&cluster, "hush", &[]);
     restart(&mut cluster, 2, "");
+    cluster.log_where(3, |line| line.contains("It asks for its own"));
+    assert_open(&cluster, &[1, 2]);
     restart(&mut cluster, 3, "");
-    assert_open(&cluster, &[1, 2, 3]);
+    assert_open(&cluster, &[3]);
 }
 
 #[test]
-fn a_restored_copy_says_how_to_set_or_drop_the_password() {
-    let mut cluster = Cluster::bootstrap(1, &[(PASSWORD, "hush")]);
-    cluster.start_all();
-    await_reports(&cluster, 1, 1);
-    assert_eq!(ask(&mut logged_in(&cluster, 1, "hush"), &["SET", "a", "1"]), ok());
+fn a_restored_copy_has_the_password_of_its_hosts_or_else_that_of_the_backup() {
+    let cluster = with_password(&builder(1, &[(PASSWORD, "hush")]));
     done(&run(&cluster, 1, &[("RAFT_PASSWORD", "hush")], "backup all.raft"));
-    cluster.kill_all();
-
-    let mut copy = Cluster::bootstrap(1, &[SECRET]);
-    let (backup, data) = (cluster.directory().join("all.raft"), copy.data_directory(1));
-    let mut restore = raft();
-    restore.envs(&copy.nodes[0].settings).env("RAFT_CONFIG", &copy.nodes[0].config);
-    fs::remove_dir_all(&data).expect("a directory");
-    let output = restore.arg("restore").arg(backup).output().expect("it runs");
-    assert!(output.status.success(), "{output:?}");
-    copy.start(1);
-    copy.log_where(1, |line| line.contains("raft cli acl setuser default nopass"));
-    failed_reply(&run(&copy, 1, &[], "cli get a"), "Set client.password");
-    done(&run(&copy, 1, &[SECRET], "cli acl setuser default nopass"));
-    assert_eq!(copy.ask(1, &["GET", "a"]), bulk("1"));
-}
-
-#[track_caller]
-fn failed_reply(output: &Output, text: &str) {
-    let said = [&output.stdout[..], &output.stderr].concat();
-    assert!(
-        !output.status.success() && String::from_utf8_lossy(&said).contains(text),
-        "{output:?}"
-    );
+    for (own, right, wrong) in [("", "hush", "own"), ("own", "own", "hush")] {
+        let mut copy = Cluster::bootstrap(1, &[(PASSWORD, own)]);
+        let mut restore = raft();
+        restore.envs(&copy.nodes[0].settings).env("RAFT_CONFIG", &copy.nodes[0].config);
+        fs::remove_dir_all(copy.data_directory(1)).expect("a directory");
+        let output = restore.arg("restore").arg(cluster.directory().join("all.raft")).output();
+        assert!(output.as_ref().is_ok_and(|it| it.status.success()), "{output:?}");
+        copy.start(1);
+        assert_only(&copy, right, &[wrong]);
+    }
 }
 
 #[test]
@@ -264,7 +282,7 @@ fn a_revoked_password_stays_revoked_on_all_nodes_and_after_restarts() {
         assert_eq!(ask(&mut logged_in(&cluster, node, "new"), &["GET", "a"]), bulk("1"));
         assert_refused(&mut cluster.client(node), &["AUTH", "leaked"], "WRONGPASS");
     }
-    cluster.log_where(2, |line| line.contains("client.password no longer logs clients in"));
+    cluster.log_where(2, |line| line.contains("has revoked this node's client.password"));
     cluster.kill_all();
     cluster.start(2);
     assert_refused(&mut cluster.client(2), &["AUTH", "leaked"], "WRONGPASS");

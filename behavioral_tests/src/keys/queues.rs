@@ -21,8 +21,13 @@ use store::users::UserId;
 
 use self::promises::{Listening, Promises, Waiting};
 
-const SCOPE: Scope =
-    Scope { database: 2, user: UserId::ANONYMOUS, in_session: false, level: Level::TENTH };
+const SCOPE: Scope = Scope {
+    database: 2,
+    user: UserId::ANONYMOUS,
+    password: None,
+    in_session: false,
+    level: Level::TENTH,
+};
 const TIMEOUT: Micros = Micros(2_500_000);
 /// The longest pause of a hub that has something to do.
 const SOON: Micros = Micros(50_000);

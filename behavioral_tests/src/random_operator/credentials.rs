@@ -20,6 +20,8 @@ pub struct Credentials {
     pub secret: Option<String>,
     pub second_secret: Option<String>,
     pub password: Option<String>,
+    /// The passwords that must no longer work.
+    pub former_passwords: Vec<String>,
     /// The CA that signs the certificates, and the one that it alternates with.
     pub authorities: Option<[CertificateAuthority; 2]>,
     generated: u32,
@@ -28,8 +30,15 @@ pub struct Credentials {
 impl Credentials {
     pub fn new(protection: Protection) -> Credentials {
         let authorities = (protection >= Protection::Tls).then(Default::default);
-        let (secret, second_secret, password, generated) = Default::default();
-        let mut new = Credentials { secret, second_secret, password, authorities, generated };
+        let (secret, second_secret, password, former_passwords, generated) = Default::default();
+        let mut new = Credentials {
+            secret,
+            second_secret,
+            password,
+            former_passwords,
+            authorities,
+            generated,
+        };
         new.secret = (protection >= Protection::Secret).then(|| new.generate());
         new.password = (protection >= Protection::Users).then(|| new.generate());
         new
@@ -39,6 +48,13 @@ impl Credentials {
     pub fn generate(&mut self) -> String {
         self.generated += 1;
         format!("3f9c1e7a5b2d48c6a0e4f7b1d9c3{:04x}", self.generated)
+    }
+
+    /// Chooses another password, and returns it.
+    pub fn replace_password(&mut self) -> String {
+        let new = self.generate();
+        self.former_passwords.extend(self.password.replace(new.clone()));
+        new
     }
 
     /// Returns the settings of the host with this directory.

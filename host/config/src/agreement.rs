@@ -21,7 +21,6 @@ pub enum Among {
 pub const ROWS: &[(&str, Among, &str)] = &[
     ("client.max_request", Among::DataNodes, "A large request succeeds or fails depending on the node that gets it."),
     ("client.mode", Among::DataNodes, "Clients are told different topologies, and may not find a master after a failover."),
-    ("client.protected", Among::DataNodes, "A protected node without a password refuses clients of other hosts, also while it leads."),
     ("client.sentinel_name", Among::All, "A node does not answer Sentinel clients that ask for another name."),
     ("client.unavailable", Among::DataNodes, "Without a leader, clients retry or give up depending on their node."),
     ("cluster.readmit", Among::All, "Only some nodes recover by themselves from a lost disk."),
@@ -33,10 +32,8 @@ pub const ROWS: &[(&str, Among, &str)] = &[
 
 /// Returns a node's values of these keys, as TOML, except those that have no effect on it.
 pub fn values(config: &Config, is_embedded: bool) -> BTreeMap<String, String> {
-    let is_ignored = |name: &str| {
-        (is_embedded && OF_THE_PROGRAM.iter().any(|it| name.starts_with(it)))
-            || (name == "client.protected" && config.password.is_some())
-    };
+    let is_ignored =
+        |name: &str| is_embedded && OF_THE_PROGRAM.iter().any(|it| name.starts_with(it));
     let keys = KEYS.iter().filter(|key| ROWS.iter().any(|(name, ..)| *name == key.name));
     let keys = keys.filter(|key| !is_ignored(key.name));
     keys.map(|key| (key.name.to_owned(), (key.show)(config))).collect()

@@ -370,7 +370,7 @@ impl Hub {
                 }
             }
             RequestKind::Attempts(waiters, begun) => {
-                self.waiters.on_attempts(&waiters, outcome, now - begun, &mut self.outbox)
+                self.waiters.on_attempts(&waiters, outcome, now - begun)
             }
             RequestKind::SubscriptionChanges(tickets) => {
                 self.subscribers.on_outcome(&tickets, outcome, now, &mut self.outbox)

@@ -392,13 +392,7 @@ impl Waiters {
         }
     }
 
-    pub fn on_attempts(
-        &mut self,
-        numbers: &[u64],
-        outcome: &Outcome,
-        took: Micros,
-        outbox: &mut Outbox,
-    ) {
+    pub fn on_attempts(&mut self, numbers: &[u64], outcome: &Outcome, took: Micros) {
         self.priorities.note_attempt(took);
         for (at, &number) in numbers.iter().enumerate() {
             self.requeue(number);

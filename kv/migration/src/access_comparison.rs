@@ -135,7 +135,7 @@ impl AccessComparison {
             }
             // The `reset` of `default` must not lock out the clients that use the nodes' password.
             if *is_ours && account.is_default() {
-                account.rules.push(redis_server::KEEP_NODE_PASSWORD.to_vec());
+                account.rules.push(store::users::node_passwords::KEEP.to_vec());
             }
             acl_translation::dry_run(client, &account.request()[3..])?;
             if *is_ours {

@@ -19,7 +19,6 @@ use std::path::{Path, PathBuf};
 pub(crate) use aof::producer_words;
 use console::exit::{self, Failure};
 pub(crate) use parsing::RejectedItem;
-pub use redis_server::KEEP_NODE_PASSWORD;
 
 pub use parsing::Summary;
 use parsing::{Item, ReadContext, Sink};

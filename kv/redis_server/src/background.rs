@@ -1,8 +1,8 @@
 //! The server's background tasks.
 
+pub mod access_reports;
 pub mod hub_driver;
 pub mod maintenance;
 pub mod memory_limit;
 pub mod parameter_sync;
-pub mod password_report;
 pub mod user_sync;

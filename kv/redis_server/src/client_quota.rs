@@ -8,6 +8,7 @@ use tokio::task::AbortHandle;
 
 use crate::server::RedisServer;
 use crate::server::client_list::Client;
+use crate::server::login::Login;
 use crate::server::reserved_connections::ReservedSlot;
 
 /// A connection that uses at most this many bytes never causes others to be evicted.
@@ -69,13 +70,13 @@ impl RedisServer {
         self.clients.remove(client).inspect(AbortHandle::abort);
     }
 
-    /// Closes the connections whose password has been revoked since the last call. One that sends a
+    /// Closes the connections that have lost their access since the last call. One that sends a
     /// request finds that out itself, but subscribers, monitors and replicas send none.
     pub(crate) fn close_revoked_connections(&self) {
-        let mirror = &self.access_control.mirror;
-        let version = if mirror.has_users() { mirror.users().version() } else { 0 };
-        if self.swept_users_version.replace(version) != version {
-            for client in self.clients.all().iter().filter(|it| it.login.end_if_revoked()) {
+        let generation = self.access_control.mirror.generation();
+        if self.swept_users_generation.replace(generation) != generation {
+            let has_lost = |login: &Login| login.end_if_revoked() || login.refusal().is_some();
+            for client in self.clients.all().iter().filter(|it| has_lost(&it.login)) {
                 self.clients.remove(client.id).inspect(AbortHandle::abort);
             }
         }

@@ -57,7 +57,6 @@ use crate::connection_state::ConnectionState;
 use crate::fetch::NOTHING_FETCHED;
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
-use crate::server::access::PROTECTED_MODE_ERROR;
 use crate::server::client_list::{Client, ConnectionSnapshot};
 use buffer_pool::PooledBuffers;
 use hub_accounting::HubAccounting;
@@ -160,8 +159,10 @@ impl<B: Backend> Connection<B> {
     /// steps are therefore synchronous functions where possible, and futures that an ordinary
     /// request does not await are boxed.
     pub async fn serve(&mut self) -> io::Result<()> {
-        if !self.admit_under_protected_mode() {
-            return self.refuse_with_error_and_close(PROTECTED_MODE_ERROR).await;
+        self.requests.admission.is_reserved = self.permit.is_reserved();
+        self.client_session.login.on_connected(&self.stream);
+        if let Some(error) = self.client_session.login.refusal() {
+            return self.refuse_with_error_and_close(error).await;
         }
         // Poll the stop signal once to register this task's waker. The task is then woken when the
         // server stops, without the cost of polling the signal for every request.
@@ -229,22 +230,6 @@ impl<B: Backend> Connection<B> {
                 self.restart_queued_request_timeouts();
             }
         }
-    }
-
-    /// Decides whether a new connection may be served: returns false if protected mode rejects the
-    /// client. A client that has proved the cluster's secret is always admitted, and is logged in
-    /// as a node.
-    fn admit_under_protected_mode(&mut self) -> bool {
-        self.requests.admission.is_reserved = self.permit.is_reserved();
-        if self.stream.knows_secret() {
-            self.client_session.login.log_in_as_node();
-            return true;
-        }
-        !self
-            .permit
-            .server
-            .access_control
-            .is_refused_by_protected_mode(self.client_session.login.peer_address)
     }
 
     /// Prepares a batch for submission: tells the pub/sub hub about any pending change of

@@ -62,8 +62,6 @@ pub fn commands() -> BTreeSet<&'static str> {
     of_the_store.chain(commands::COMMANDS.iter().map(|command| command.name)).collect()
 }
 
-pub use connection::acl_rules::KEEP_NODE_PASSWORD;
-
 /// Checks an `ACL SETUSER` as the server does, and hashes its passwords. The error is the reply.
 pub fn rewrite_acl_setuser(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
     connection::acl_rules::rewrite_for_log(route_target::classify(request), request, None)

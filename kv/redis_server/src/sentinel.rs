@@ -10,7 +10,7 @@ mod descriptions;
 mod failover;
 
 use std::io;
-use std::net::SocketAddr;
+
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ use crate::backend::Backend;
 use crate::client_quota::ClientPermit;
 use crate::parser::{Parser, Progress};
 use crate::protocol::{Protocol, REDIS_VERSION};
+use crate::server::login::Login;
 use crate::server::topology::{Topology, redis_id};
 use crate::server::{ACCEPT_RETRY_DELAY, RedisServer};
 use addresses::AddressCache;
@@ -92,7 +93,7 @@ pub struct Sentinel<B> {
 struct SentinelConnection<B> {
     sentinel: Rc<Sentinel<B>>,
     leadership: watch::Receiver<Leadership>,
-    client: Option<SocketAddr>,
+    login: Login,
     /// The host to report to this client for this node, if it differs from the member's address.
     own_host: Option<String>,
     protocol: Protocol,
@@ -144,7 +145,10 @@ impl<B: Backend> Sentinel<B> {
             let connection = SentinelConnection {
                 sentinel: Rc::clone(&sentinel),
                 leadership: leadership.clone(),
-                client: stream.peer_addr().ok(),
+                login: Login::new(
+                    Rc::clone(&sentinel.server.access_control),
+                    stream.peer_addr().ok(),
+                ),
                 protocol: Protocol::Resp2,
                 id: permit.id,
                 channels: Channels::new(sentinel.topology().with_own_host(own_host.clone())),
@@ -203,6 +207,7 @@ impl<B: Backend> Sentinel<B> {
 impl<B: Backend> SentinelConnection<B> {
     async fn run(mut self, stream: TcpStream, permit: ClientPermit) {
         let Some(stream) = permit.server.set_up_encryption(stream).await else { return };
+        self.login.on_connected(&stream);
         // An error on the socket concerns only this client, which is gone.
         let _ = self.serve_requests(stream, &permit).await;
     }
@@ -382,8 +387,8 @@ impl<B: Backend> SentinelConnection<B> {
             ("sentinels", _) => described.put_sentinels(out),
             ("failover", Some(_)) => {
                 let (server, backend) = (&*sentinel.server, &*sentinel.backend);
-                let (client, credentials) = (self.client, self.credentials.as_ref());
-                match failover::check_permissions(server, backend, client, credentials).await {
+                let (login, credentials) = (&self.login, self.credentials.as_ref());
+                match failover::check_permissions(server, backend, login, credentials).await {
                     Ok(()) => {
                         failover::transfer_leadership(server, backend, &sentinel.mailbox, out).await
                     }

@@ -27,6 +27,7 @@ pub mod traffic;
 mod write_refusals;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -37,10 +38,9 @@ use admin::server::record::ClientLatency;
 use config::ClientMode;
 use config::limits::{self, Files};
 use hub::Hub;
-use messages::health::ClientAccess;
-use messages::{ClusterId, Contact, Level, NodeId};
+use messages::health::RefusedClients;
+use messages::{Contact, Level, NodeId};
 use servers::group::api::{Batch, Filled, Outcome, PeerStatus, Status, Trouble};
-use servers::group::health::client_access::DefaultUser;
 use servers::monitoring::failure_detector::Presence;
 use states::{Micros, Time, WallTime};
 use store::arguments::Arguments;
@@ -125,7 +125,7 @@ pub struct RedisServer {
     /// The ID of the most recently accepted client.
     pub(crate) last_client_id: Cell<u64>,
     /// The version of the users when the connections were last checked for revoked passwords.
-    pub(crate) swept_users_version: Cell<u64>,
+    pub(crate) swept_users_generation: Cell<u64>,
     refused: Cell<u64>,
     pub(crate) protocol_warnings: ProtocolWarnings,
     refused_hosts: encryption::RefusedHosts,
@@ -160,7 +160,7 @@ impl RedisServer {
     pub fn new(settings: impl Into<Settings>) -> RedisServer {
         let settings: Settings = settings.into();
         RedisServer {
-            access_control: Rc::new(AccessControl::new(&settings.access)),
+            access_control: Rc::new(AccessControl::new(settings.node, &settings.access)),
             mode: ClientMode::default(),
             listed: settings.members.len(),
             lacks_address: false,
@@ -198,7 +198,7 @@ impl RedisServer {
             link: link::LinkMonitor::default(),
             shared_hub: None,
             last_client_id: Cell::new(0),
-            swept_users_version: Cell::new(0),
+            swept_users_generation: Cell::new(0),
             refused: Cell::new(0),
             protocol_warnings: ProtocolWarnings::default(),
             refused_hosts: encryption::RefusedHosts::default(),
@@ -311,21 +311,23 @@ impl RedisServer {
             .for_each(|shared_hub| shared_hub.with_hub(|hub| hub.remove_client(client)));
     }
 
-    /// Returns whether the node refuses clients because it lacks the password of its cluster.
-    pub(crate) fn is_password_missing(&self) -> bool {
-        self.access_control.is_password_missing()
+    /// Returns which clients this node refuses although its cluster admits them.
+    pub fn refused_clients(&self) -> RefusedClients {
+        self.access_control.refused_clients()
     }
 
-    /// Returns whom this node's settings admit, and the `default` user if it is known.
-    pub fn client_access(&self, cluster: ClusterId) -> (ClientAccess, Option<DefaultUser>) {
-        let access = match self.settings.access.is_witness {
-            true => ClientAccess::Unknown,
-            false => self.access_control.client_access(cluster),
-        };
-        (access, self.access_control.default_user(cluster))
+    pub(crate) fn data_voters(&self, status: &Status) -> BTreeSet<NodeId> {
+        let voters = status.membership.all().filter(|node| status.membership.is_voter(*node));
+        voters.filter(|node| self.kind_of(*node).holds_data()).collect()
     }
 
-    /// Returns the warnings about memory, an open link and the node's password.
+    /// Explains why the cluster has no access policy.
+    pub(crate) fn access_conflict(&self, status: &Status) -> Option<String> {
+        let name = |node| self.member(status, node).map_or(node.0.to_string(), |it| it.name);
+        self.access_control.conflict(&self.data_voters(status), name)
+    }
+
+    /// Returns the warnings about memory, an open link and the node's access settings.
     pub fn warnings(&self) -> [Option<Trouble>; 5] {
         let (memory, now) = (&self.memory, (self.settings.clock)());
         let link = self.link.warning(|| memory.gauge().link, now);
@@ -335,7 +337,12 @@ impl RedisServer {
             memory.warning(now),
             shortfall,
             link,
-            self.access_control.warning(),
+            self.access_control.warning.borrow().clone().map(|text| Trouble {
+                kind: "access-settings",
+                about: None,
+                lasts: 0,
+                text,
+            }),
         ]
     }
 
@@ -433,8 +440,7 @@ impl RedisServer {
             limits,
             obstacle: self.obstacle(),
             needed_capacity: self.memory.needed_capacity(),
-            is_locked_by_log: self.access_control.is_locked_by_users()
-                || self.is_password_missing(),
+            is_locked_by_log: self.access_control.is_locked_by_log(),
         }
     }
 

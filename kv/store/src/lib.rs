@@ -42,8 +42,8 @@ pub use protocol::limits::{MAX_REQUEST, MAX_UNSTAGED};
 pub use protocol::{arguments, categories, glob, reply, scope};
 pub use state_machine::{REVISION, dump, transactions};
 pub use state_machine::{
-    blocking_queries, event_commands, export, memory_commands, parameter_commands,
-    password_reports, rdb_loading, snapshot_scan, staging, subscriber_counts,
+    access_commands, blocking_queries, event_commands, export, memory_commands, parameter_commands,
+    rdb_loading, snapshot_scan, staging, subscriber_counts,
 };
 
 /// The numbered databases.

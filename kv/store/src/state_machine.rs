@@ -1,5 +1,6 @@
 //! The store as a [`StateMachine`]: what it does with an entry, a query and a snapshot.
 
+pub mod access_commands;
 pub mod blocking_queries;
 mod command_kinds;
 mod digests;
@@ -8,7 +9,6 @@ pub mod event_commands;
 pub mod export;
 pub mod memory_commands;
 pub mod parameter_commands;
-pub mod password_reports;
 mod prefetch;
 mod profiling;
 pub mod rdb_loading;
@@ -354,7 +354,8 @@ impl Store {
     /// Shows this node's server the users as they will be if this unapplied command of the log is
     /// committed.
     fn presume_user_change(&self, (scope, request): (Scope, Arguments)) {
-        if request.strip_name(b"acl").or(request.strip_name(password_reports::NAME)).is_some() {
+        let mut names = access_commands::NAMES.into_iter().chain([&b"acl"[..]]);
+        if names.any(|name| request.strip_name(name).is_some()) {
             self.presume_users(|users| {
                 let mut trial = Store::new();
                 (trial.state.users, trial.state.level, trial.request.scope) =

@@ -5,9 +5,11 @@
 //! - [`rule`]: the words of `ACL SETUSER`; `permissions`: to commands, keys and channels; [`user`]:
 //!   one user;
 //! - `registry`: all users; `checks`: whether a request is executed;
-//! - [`node_passwords`]: whether the password in each node's settings is required, or revoked;
+//! - [`access_policy`]: the nodes' password, protected mode and TLS; [`node_passwords`]: what level
+//!   14 records instead;
 //! - [`mirror`]: the users as a node's server knows them; [`owner`]: whose reply a session keeps.
 
+pub mod access_policy;
 pub(crate) mod checks;
 pub mod mirror;
 pub mod node_passwords;
@@ -21,4 +23,4 @@ pub use checks::{AccessRequest, Refusal};
 pub use permissions::Permissions;
 pub use registry::{DEFAULT_NAME, Users};
 
-pub use crate::protocol::user_id::UserId;
+pub use crate::protocol::user_id::{PasswordTag, UserId};

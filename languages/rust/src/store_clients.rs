@@ -21,6 +21,8 @@ use servers::node::mailbox::Mailbox;
 use servers::os::clock;
 use store::arguments::encode;
 use store::transactions;
+use store::users::access_policy::TlsFloor;
+use store::users::mirror::UserMirror;
 use tokio::sync::watch;
 use tokio_stream::{Stream, StreamExt};
 use tonic::transport::Server;
@@ -51,6 +53,8 @@ pub struct StoreClients {
     mailbox: Mailbox,
     lifecycle_status: watch::Receiver<LifecycleStatus>,
     address: String,
+    is_loopback: bool,
+    users: UserMirror,
 }
 
 /// Serves clients at an address until the node stops, on a thread of its own.
@@ -67,8 +71,13 @@ pub fn start(
         listener.with_context(|| format!("cannot listen for gRPC clients at {address}"))?;
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let service =
-        StoreClients { mailbox: mailbox.clone(), lifecycle_status, address: address.to_owned() };
+    let service = StoreClients {
+        mailbox: mailbox.clone(),
+        lifecycle_status,
+        address: address.to_owned(),
+        is_loopback: listener.local_addr()?.ip().is_loopback(),
+        users: UserMirror::default(),
+    };
     let serving = async move {
         let listener = tokio::net::TcpListener::from_std(listener).expect("in a runtime");
         let service = ClientsServer::new(service).max_decoding_message_size(LONGEST_MESSAGE);
@@ -85,7 +94,18 @@ pub fn start(
 }
 
 impl StoreClients {
+    /// Submits operations, unless the cluster's access policy forbids this port.
     async fn submit(&self, operations: Vec<Operation>) -> Result<Vec<Bytes>, Status> {
+        let query = vec![Operation::Query(self.users.users_query().into())];
+        self.submit_unchecked(query).await?.iter().for_each(|it| _ = self.users.learn(it));
+        let adopted = self.users.users().policy().map(|it| *it.adopted()).unwrap_or_default();
+        if adopted.tls >= TlsFloor::Required || (adopted.is_protected && !self.is_loopback) {
+            return Err(Status::permission_denied("the cluster requires TLS or protected mode"));
+        }
+        self.submit_unchecked(operations).await
+    }
+
+    async fn submit_unchecked(&self, operations: Vec<Operation>) -> Result<Vec<Bytes>, Status> {
         let batch = Batch { arrived: clock::now(), operations, stale: None };
         match self
             .mailbox

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::health::{ClientAccess, DataCondition, HealthReport};
+use messages::health::{DataCondition, HealthReport, RefusedClients};
 use messages::{BatchOrigin, Boot, Forward, HandshakeRequest, NodeId};
 use states::{Micros, Time};
 
@@ -105,11 +105,10 @@ impl Peers {
         Some((report.data_condition, &report.sentinel_address))
     }
 
-    /// Returns whom a peer has last reported to admit. This outlasts its restart, so that a
-    /// majority does not come and go.
-    pub fn client_access(&self, peer: NodeId) -> ClientAccess {
+    /// Returns which clients a peer has last reported to refuse. This outlasts its restart.
+    pub fn refused_clients(&self, peer: NodeId) -> RefusedClients {
         let report = self.0.get(&peer).and_then(|peer| peer.report.as_ref());
-        report.map_or(ClientAccess::Unknown, |(_, report)| report.client_access)
+        report.map_or(RefusedClients::None, |(_, report)| report.refused_clients)
     }
 
     /// Returns the last report of a peer, unless it has restarted since.

@@ -7,7 +7,6 @@
 //! `docs/warnings.md` explains the log lines to users.
 
 mod checks;
-mod client_access;
 pub mod disk_space;
 mod follower_lag;
 pub mod health;
@@ -35,7 +34,6 @@ use self::witness::{BudgetUsage, WitnessFacts};
 use crate::group::admission::Overload;
 use crate::group::api::{Status, Trouble};
 use crate::group::deploys::versions::awaited_members;
-use crate::group::health::client_access::AccessMismatch;
 use crate::group::health::verdict::{ClusterVerdict, Evidence, Situation};
 use crate::group::integrity::digests::MachineWarnings;
 use crate::group::integrity::local_state::Dispute;
@@ -104,8 +102,6 @@ pub struct PollInputs {
     pub overload: Option<Overload>,
     /// Until when this node or a voter was last too busy for a turn, plus an election timeout.
     pub busy_until: Time,
-    /// The members that refuse clients.
-    pub refusing_clients: Vec<(NodeId, AccessMismatch)>,
     /// What is known of a witness.
     pub witness: WitnessFacts,
     /// What the members have reported to this node as their leader.
@@ -200,7 +196,6 @@ impl PollInputs {
             unresponsive_leader: server.unresponsive_leader(),
             overload: server.overload(),
             busy_until: server.busy_until(),
-            refusing_clients: server.members().refusing_members().to_vec(),
             witness: WitnessFacts {
                 roles: Arc::clone(replica.log().roles()),
                 budget: server.view().witness_budget(),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use messages::health::ClientAccess;
+use messages::health::RefusedClients;
 use messages::{ClusterId, LogIndex, LogPosition};
 use states::{Log, Time};
 use tokio::sync::oneshot::Sender;
@@ -13,7 +13,6 @@ use crate::background::pinned_snapshots::{PartRequest, PinnedSnapshot};
 use crate::background::worker::Worker;
 use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
 use crate::group::api::{Snapshot, SnapshotError};
-use crate::group::health::client_access::DefaultUser;
 use crate::group::integrity::backups::CheckResult;
 use crate::group::integrity::digests::{VerifyError, VerifyOutcome};
 use crate::group::server::Server;
@@ -53,8 +52,8 @@ pub enum AdminRequest {
     Detach(bool),
     /// See [`Server::set_outdated_archiver`].
     OutdatedArchiver(bool),
-    /// See [`Server::set_client_access`].
-    ClientAccess(ClientAccess, Option<DefaultUser>),
+    /// See [`Server::set_refused_clients`].
+    RefusedClients(RefusedClients),
     /// See [`Server::clear_removed_damage`].
     ClearRemovedDamage,
     /// A deep check of all nodes.
@@ -136,7 +135,7 @@ impl PendingAdminRequests {
             AdminRequest::Transfer => server.ask_for_transfer(),
             AdminRequest::Detach(is_detached) => server.detach(is_detached),
             AdminRequest::OutdatedArchiver(exists) => server.set_outdated_archiver(exists),
-            AdminRequest::ClientAccess(access, user) => server.set_client_access(access, user),
+            AdminRequest::RefusedClients(refused) => server.set_refused_clients(refused),
             AdminRequest::ClearRemovedDamage => server.clear_removed_damage(),
             AdminRequest::Verify(to) => {
                 let (checks, view) = server.checks_mut();

@@ -5,7 +5,7 @@
 use std::mem;
 use std::sync::{Arc, Mutex};
 
-use messages::health::ClientAccess;
+use messages::health::RefusedClients;
 use messages::{ClusterId, Level, LogIndex, LogPosition, Operation};
 use states::Time;
 use tokio::sync::{Notify, oneshot, watch};
@@ -14,7 +14,6 @@ use crate::background::pinned_snapshots::{PartRequest, PinnedSnapshot};
 use crate::group::admin::levels::RaiseLevelError;
 use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
 use crate::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status};
-use crate::group::health::client_access::DefaultUser;
 use crate::group::health::member_health::SelfCheck;
 use crate::group::integrity::backups::CheckResult;
 use crate::group::integrity::digests::{VerifyError, VerifyOutcome};
@@ -281,9 +280,9 @@ impl Mailbox {
         self.wake();
     }
 
-    /// Tells the node whom its settings admit, and the `default` user if it is known.
-    pub fn set_client_access(&self, access: ClientAccess, user: Option<DefaultUser>) {
-        lock(&self.shared.queue).admin_requests.push(AdminRequest::ClientAccess(access, user));
+    /// Tells the node which clients it refuses.
+    pub fn set_refused_clients(&self, refused: RefusedClients) {
+        lock(&self.shared.queue).admin_requests.push(AdminRequest::RefusedClients(refused));
         self.wake();
     }
 

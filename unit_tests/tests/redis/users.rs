@@ -1,18 +1,17 @@
 //! Passwords and users: what docs/security.md promises.
 
-use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::Ordering;
 
 use config::Password;
-use messages::{Level, LogIndex, LogTime, NodeId};
+use messages::{Level, LogIndex, LogTime};
 use servers::group::api::Outcome;
 use servers::machine::{Applied, StateMachine};
 use store::scope::Scope;
 use store::users::UserId;
 use store::users::mirror::UserMirror;
-use store::{Store, arguments, password_reports};
+use store::{Store, arguments};
 
 use crate::redis::Redis;
 use crate::resp_server::{Client, Open, open, open_at, pipeline};
@@ -466,7 +465,7 @@ fn the_secret_is_bound_by_the_rules_of_default_only_below_level_14() {
 }
 
 #[test]
-fn a_password_is_required_once_all_members_have_one_and_snapshots_keep_that() {
+fn in_a_log_of_level_14_a_password_is_required_once_all_members_have_one_and_snapshots_keep_that() {
     let (mut store, mut index) = (Store::new(), 0);
     store.raise_level(Level::NEWEST);
     let mut apply = |store: &mut Store, command: &[u8]| {
@@ -476,7 +475,7 @@ fn a_password_is_required_once_all_members_have_one_and_snapshots_keep_that() {
         store.apply(at, command, &mut reply);
         String::from_utf8(reply).unwrap()
     };
-    let members = BTreeSet::from([1, 2].map(NodeId));
+    let members = [1_u64, 2].map(u64::to_le_bytes).concat();
     for (node, has_password, expected) in [
         (1, true, "+OK"),
         (1, false, "+OK"),
@@ -484,7 +483,9 @@ fn a_password_is_required_once_all_members_have_one_and_snapshots_keep_that() {
         (1, true, "-NOAUTH"),
         (1, false, "-NOAUTH"),
     ] {
-        apply(&mut store, &password_reports::command(NodeId(node), has_password, &members));
+        let report =
+            [&b"raft.password"[..], &u64::to_le_bytes(node), &[has_password.into()], &members];
+        apply(&mut store, &Scope::default().wrap(&arguments::encode(report)));
         assert!(apply(&mut store, &logged("set a 1")).starts_with(expected), "{node}");
         let (mut restored, mut chunks) = (store.fresh(), store.snapshot());
         while let Some(chunk) = chunks.next() {

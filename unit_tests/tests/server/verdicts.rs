@@ -1,9 +1,9 @@
 //! The verdict on a cluster's health, for hand-picked situations. `verdict_trials` compares it with
 //! reality for generated ones.
 
+use messages::health::RefusedClients;
 use messages::{Content, Membership, NodeId};
 use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
-use servers::group::health::client_access::AccessMismatch;
 use servers::group::health::verdict::{ClusterVerdict, Evidence, Obstacle, Situation};
 use servers::group::server::Event;
 use states::{Micros, Space};
@@ -179,7 +179,7 @@ fn a_node_that_refuses_clients_is_not_relied_on_but_can_be_stopped() {
     {
         let mut situation = situation(3, &[]);
         situation.evidence.refusing_clients =
-            refusing.iter().map(|node| (*node, AccessMismatch::MissingPassword)).collect();
+            refusing.iter().map(|node| (*node, RefusedClients::All)).collect();
         let verdict = situation.verdict();
         assert_eq!((verdict.obstacle, verdict.survives, verdict.copies), (None, 0, 3));
         assert_eq!(verdict.dispensable, dispensable);

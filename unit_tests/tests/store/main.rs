@@ -1,5 +1,6 @@
 //! The key-value store and the table of sessions as state machines.
 
+mod access_policy;
 mod budget;
 mod builder;
 mod collections;

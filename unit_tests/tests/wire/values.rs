@@ -8,8 +8,8 @@ use bytes::Bytes;
 use messages::field_hashes::{FieldHash, FieldHashes};
 use messages::frame::Header;
 use messages::health::{
-    CheckDepth, ClientAccess, ConsistencyCheck, DataCondition, Handicap, HealthReport,
-    PasswordFingerprint, StateDigest, UpgradeConsent,
+    CheckDepth, ConsistencyCheck, DataCondition, Handicap, HealthReport, RefusedClients,
+    StateDigest, UpgradeConsent,
 };
 use messages::link_trials::TrialMessage;
 use messages::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange, OutcomeRecord};
@@ -391,12 +391,8 @@ fn server_cases() -> Vec<Case> {
         case("content/health/reluctant", with_fitness(Fitness::Reluctant)),
         case("content/health/set_aside", with_fitness(Fitness::SetAside)),
         case("content/health/disputed", with_fitness(Fitness::Disputed)),
-        case("content/health/everyone", admitting(ClientAccess::Everyone)),
-        case("content/health/loopback", admitting(ClientAccess::Loopback)),
-        case(
-            "content/health/password",
-            admitting(ClientAccess::Password(PasswordFingerprint(u64::MAX))),
-        ),
+        case("content/health/refuses_some", refusing(RefusedClients::Some)),
+        case("content/health/refuses_all", refusing(RefusedClients::All)),
         case("content/health/slow_disk", handicapped(Handicap::SlowDisk)),
         case("content/health/slow_links", handicapped(Handicap::SlowLinks)),
         case("content/health/held_up", handicapped(Handicap::HeldUp)),
@@ -609,13 +605,8 @@ fn health(sentinel: &str) -> Content {
         data_condition: DataCondition::DivergedState,
         wants_deep_check: true,
         is_deep_check_running: false,
-        recently_heard_voters: Vec::new(),
-        application_version: 0,
-        upgrade_consent: UpgradeConsent::Unknown,
-        fitness: Fitness::Fit,
-        client_access: ClientAccess::Unknown,
-        handicap: Handicap::None,
         sentinel_address: sentinel.to_owned(),
+        ..HealthReport::default()
     })
 }
 
@@ -623,8 +614,8 @@ fn consenting(upgrade_consent: UpgradeConsent) -> Content {
     Content::HealthReport(HealthReport { upgrade_consent, ..HealthReport::default() })
 }
 
-fn admitting(client_access: ClientAccess) -> Content {
-    Content::HealthReport(HealthReport { client_access, ..HealthReport::default() })
+fn refusing(refused_clients: RefusedClients) -> Content {
+    Content::HealthReport(HealthReport { refused_clients, ..HealthReport::default() })
 }
 
 fn handicapped(handicap: Handicap) -> Content {

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use crate::random_operator::commands::CommandOutcome;
 use crate::random_operator::deployment::{Deployment, Host, HostId, Role, Standing};
 
-const TEMPORARY_PASSWORD: &str = "only for this command";
+const TEMPORARY_SECRET: &str = "7c1e9b3d5a2f48e6b0d4c8a1f3e75d92";
 
 /// Returns the option with which a recovery goes on, if it has stopped because of the archive. That
 /// may have a write that was under way when the disks were lost.
@@ -96,8 +96,11 @@ impl Deployment<'_> {
                 ensure!(!protected.contains(&node), outcome.error("cannot log in as it advises"));
                 protected.push(node);
                 self.stop(node)?;
-                self[node].node.settings.insert("RAFT_CLIENT_PASSWORD", TEMPORARY_PASSWORD.into());
-                self[host].node.settings.insert("RAFT_PASSWORD", TEMPORARY_PASSWORD.into());
+                self[node]
+                    .node
+                    .settings
+                    .insert("RAFT_CLUSTER_SECOND_SECRET", TEMPORARY_SECRET.into());
+                self[host].node.settings.insert("RAFT_CLUSTER_SECRET", TEMPORARY_SECRET.into());
                 self.start(node)?;
             } else {
                 break outcome;
@@ -123,7 +126,7 @@ impl Deployment<'_> {
     /// Returns the member of an open cluster that has refused a command for want of a login.
     fn node_without_login_in(&self, outcome: &CommandOutcome) -> Option<HostId> {
         let is_refused = self.credentials.secret.is_none()
-            && outcome.text.contains("restart it with RAFT_CLIENT_PASSWORD");
+            && outcome.text.contains("restart it with a new RAFT_CLUSTER_SECOND_SECRET");
         let name = outcome.word_after("--without ").filter(|_| is_refused)?;
         self.members_where(|host| host.node.name == name).pop()
     }

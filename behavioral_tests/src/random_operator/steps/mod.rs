@@ -2,6 +2,7 @@
 //! manual and updates the model, and give it a row in [`KINDS`]. The checks of `Deployment::settle`
 //! follow every step.
 
+mod access;
 mod backups;
 mod disasters;
 mod faults;
@@ -72,6 +73,8 @@ const KINDS: &[Kind] = kinds! {
     "raise-level", 15, if is_upgraded && can_raise_level => raise_level;
     "rotate-secret", 2, if is_upgraded => rotate_secret;
     "rotate-password", 3, if is_upgraded && has_password => rotate_password;
+    "replace-password", 4, if is_upgraded && has_access_policy => replace_password;
+    "misconfigure", 6, if is_upgraded && has_access_policy => misconfigure;
     "rotate-authority", 4, if has_tls => rotate_authority;
 
     "backup", 5, if always => back_up;
@@ -125,6 +128,7 @@ impl Step {
         (self.kind.run)(deployment)?;
         deployment.keep_archiving()?;
         deployment.settle()?;
+        deployment.check_access(|_| false)?;
         let pause = deployment.application.take_longest_pause();
         Ok((!deployment.expects_outage).then_some(pause))
     }

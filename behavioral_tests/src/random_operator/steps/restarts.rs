@@ -134,18 +134,11 @@ impl Deployment<'_> {
 
     /// "Rotate the password".
     pub(super) fn rotate_password(&mut self) -> Result<()> {
-        let new = self.credentials.generate();
+        let new = self.credentials.replace_password();
         self.insist_anywhere(&format!("cli acl setuser default >{new}"))?;
-        let old = self.credentials.password.replace(new.clone()).context("no password")?;
         self.write_all_settings()?;
         self.restart_all()?;
-        self.insist_anywhere(&format!("cli acl setuser default resetpass >{new}"))?;
-        self.await_health()?;
-        for host in self.members_where(|host| host.is_up() && host.has_data()) {
-            let address = self.address(host);
-            self.expect_refusal(|this| this.login.connect(&address), &["AUTH", &old], "WRONGPASS")?;
-        }
-        Ok(())
+        self.insist_anywhere(&format!("cli acl setuser default resetpass >{new}")).map(drop)
     }
 
     /// "Renewal": replaces the CA and all certificates, without a restart.

@@ -6,7 +6,7 @@ use config::Config;
 use config::tls::Mode;
 
 /// The lock that all members share by their log: the user `default` has a password or is off, or
-/// the cluster requires the password that this node lacks.
+/// the cluster requires the nodes' password.
 pub const USERS: &str = "users";
 /// Clients need a password.
 pub const PASSWORD: &str = "client.password";

@@ -2,19 +2,15 @@
 
 use std::time::Duration;
 
-use servers::os::lazy_timer;
 use states::Time;
 
-use super::password_report;
+use super::access_reports;
 use crate::backend::Backend;
 use crate::server::RedisServer;
 use crate::server::access::AccessControl;
 
 /// Interval at which a node checks whether it knows a leader to ask.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Interval at which a witness fetches the users again.
-const WITNESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Fetches the users, but waits only as long as a leader is known. Returns whether it succeeded.
 pub async fn fetch_if_leader_known(
@@ -37,8 +33,7 @@ pub async fn fetch_if_leader_known(
 }
 
 /// Fetches the users until that succeeds once, since a node may take long to receive them through
-/// the log. A witness never receives them that way, so it keeps polling. Any other node goes on to
-/// report its password.
+/// the log. Then goes on to report the node's settings.
 pub async fn keep_users_synced(server: &RedisServer, backend: &impl Backend) {
     let (access_control, clock) = (&server.access_control, server.settings.clock);
     while access_control.has_never_fetched_users()
@@ -46,11 +41,7 @@ pub async fn keep_users_synced(server: &RedisServer, backend: &impl Backend) {
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    while !server.kind().holds_data() {
-        lazy_timer::sleep(WITNESS_INTERVAL).await;
-        fetch_if_leader_known(access_control, backend, clock()).await;
-    }
     if access_control.is_mirrored {
-        password_report::keep_password_reported(server, backend).await;
+        access_reports::keep_settings_reported(server, backend).await;
     }
 }

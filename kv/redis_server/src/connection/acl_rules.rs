@@ -5,7 +5,7 @@ use messages::Level;
 use store::arguments::{self, Arguments};
 use store::reply;
 use store::users::DEFAULT_NAME;
-use store::users::node_passwords::{FORGET, REVOKE};
+use store::users::node_passwords::{FORGET, KEEP, REVOKE};
 use store::users::rule::{self, Grant, MAX_RULE_WORDS, Rule, UNKNOWN_NAME};
 
 use crate::catalog::missing_commands;
@@ -13,9 +13,6 @@ use crate::commands;
 use crate::handlers::acl::error_with_quoted;
 use crate::route_target::RouteTarget;
 use crate::server::access::{self, AccessControl};
-
-/// The rule with which an `ACL SETUSER default` leaves the nodes' `client.password` as it is.
-pub const KEEP_NODE_PASSWORD: &[u8] = b"keepnodepass";
 
 /// Hashes the passwords in a request that changes users, and appends its effect on the password of
 /// the node with this `access_control`. The error is the encoded reply.
@@ -32,7 +29,8 @@ pub fn rewrite_for_log(
     let (all, mut rules, mut error) =
         (Arguments::decode_unchecked(request), setuser.arguments, Vec::new());
     let name = rules.shift();
-    let mut access_control = access_control.filter(|_| name == DEFAULT_NAME);
+    let access_control = access_control.filter(|_| name == DEFAULT_NAME);
+    let mut keeps = false;
     if let Err(text) = rule::check_name(name) {
         reply::error(&mut error, text);
         return Err(error);
@@ -41,8 +39,8 @@ pub fn rewrite_for_log(
     let (mut words, mut count): (Vec<Vec<u8>>, usize) =
         (all.take(before).map(Vec::from).collect(), 0);
     while let Some(first) = rules.next() {
-        if first.eq_ignore_ascii_case(KEEP_NODE_PASSWORD) {
-            access_control = None;
+        if first.eq_ignore_ascii_case(KEEP) {
+            keeps = true;
             continue;
         }
         let Some(word) = take_rule(first, &mut rules) else {
@@ -68,15 +66,17 @@ pub fn rewrite_for_log(
         words.push(word);
     }
     let mut rules = words.split_off(before);
-    let addition = access_control
-        .and_then(|access_control| effect_on_node_passwords(&mut rules, access_control));
+    let addition = match access_control {
+        Some(it) if it.mirror.users().agreed_policy().is_some() => keeps.then_some(KEEP),
+        Some(it) if !keeps => effect_on_node_passwords(&mut rules, it),
+        _ => None,
+    };
     let words = words.iter().chain(&rules).map(Vec::as_slice).chain(addition);
     Ok(arguments::encode(Vec::from_iter(words)))
 }
 
-/// Returns the extra word that tells the store how rules for `default` affect the nodes' passwords.
-/// Redis keeps `requirepass` among that user's passwords, so rules that remove the passwords remove
-/// it too. Also rewrites a removal of this node's password so that the store, which does not know
+/// Returns the extra word that tells a store without an access policy how rules for `default` affect
+/// the nodes' passwords. Also rewrites a removal of this node's password so that the store, which does not know
 /// that password, accepts it.
 fn effect_on_node_passwords(
     rules: &mut Vec<Vec<u8>>,

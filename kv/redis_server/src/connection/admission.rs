@@ -19,7 +19,6 @@ use crate::server::access::FetchPolicy;
 use crate::server::login::Login;
 use crate::server::memory_pressure::MemoryPressure;
 use crate::server::reserved_connections;
-use crate::session_request::SessionRequest;
 
 /// The result of fetching the ACL users from the cluster after a request arrived.
 #[derive(PartialEq, Eq)]
@@ -106,7 +105,13 @@ impl Admission {
             return Ok(transactions.queue(request, target));
         }
         login.set_users_fetched(users == UsersFetch::Succeeded);
+        if let Some(error) = login.refusal() {
+            bytes.splice(begin.., error.iter().copied());
+            return Ok(RouteTarget::Denied { should_close: true, name: target.name() });
+        }
         login.end_if_revoked();
+        // A request that revokes its own password still has to have it.
+        let tag = login.tag();
         let checked = login.check(|| target.required_claims(request));
         let policy = match checked {
             Ok(()) => self.fetch_policy_for(target, request),
@@ -160,7 +165,7 @@ impl Admission {
                 return Ok(RouteTarget::Denied { should_close, name: target.name() });
             }
         }
-        transactions.scope.user = login.user_id();
+        (transactions.scope.user, transactions.scope.password) = (login.user_id(), tag);
         self.audit.note(target);
         match routing::route(transactions, target, &bytes[begin..]) {
             RouteTarget::FixedReply(TRANSACTION_TOO_LONG) => {
@@ -174,7 +179,9 @@ impl Admission {
     /// Returns whether and how the users must be fetched before a request is admitted.
     fn fetch_policy_for(&self, target: RouteTarget, request: &[u8]) -> Option<FetchPolicy> {
         let (login, access_control) = (&self.login, &self.login.access_control);
-        let may_be_stale = access_control.has_never_fetched_users() || login.is_unconfirmed();
+        let awaits_policy = !access_control.is_settled.get() && !login.knows_secret();
+        let may_be_stale =
+            access_control.has_never_fetched_users() || login.is_unconfirmed() || awaits_policy;
         match target {
             RouteTarget::Server(command) if !matches!(command.kind, Kind::Watch) => match command
                 .kind
@@ -214,12 +221,9 @@ impl Admission {
             RouteTarget::Store(command) if self.reads_locally && !command.is_write() => {
                 Some(FetchPolicy::UnlessLeaderless)
             }
-            _ if !login.is_anonymous() => Some(FetchPolicy::Always),
-            // The store checks the permissions of all other requests, but never sees these.
-            RouteTarget::Session(SessionRequest::Outcome { .. } | SessionRequest::Close(_)) => {
-                Some(FetchPolicy::UnlessLeaderless)
-            }
-            _ => None,
+            // A witness refuses commands on data anyway.
+            RouteTarget::Store(_) if access_control.is_witness && login.is_anonymous() => None,
+            _ => Some(FetchPolicy::Always),
         }
     }
 }

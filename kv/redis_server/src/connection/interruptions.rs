@@ -5,12 +5,12 @@ use std::io;
 use std::rc::Rc;
 
 use servers::group::api::{NodeRefusal, Outcome, Status};
-use states::Time;
+use states::{Micros, Time};
 
 use super::Connection;
 use super::admission::UsersFetch;
 use crate::backend::Backend;
-use crate::background::user_sync;
+use crate::background::{access_reports, user_sync};
 use crate::replies::{OperationInfo, Replies};
 use crate::server::access::{FetchPolicy, USERS_ARE_UNKNOWN_ERROR};
 
@@ -57,9 +57,11 @@ impl<B: Backend> Connection<B> {
     /// of getting an error reply.
     async fn fetch_users(&mut self, policy: FetchPolicy, arrived: Time) -> io::Result<UsersFetch> {
         let access_control = Rc::clone(&self.permit.server.access_control);
-        if !access_control.requires_fetch(policy, &self.backend.status()) {
+        let knows_secret = self.client_session.login.knows_secret();
+        if !access_control.requires_fetch(policy, &self.backend.status(), knows_secret) {
             let is_fetched = policy == FetchPolicy::IfLeaderKnown
-                && user_sync::fetch_if_leader_known(&access_control, &*self.backend, arrived).await;
+                && user_sync::fetch_if_leader_known(&access_control, &*self.backend, arrived).await
+                && self.wait_for_access_policy(arrived).await.is_ok();
             return Ok(if is_fetched {
                 UsersFetch::Succeeded
             } else {
@@ -72,7 +74,15 @@ impl<B: Backend> Connection<B> {
         let Err(outcome) =
             access_control.update_users(self.submit(access_control.users_query(arrived)).await?)
         else {
-            return Ok(UsersFetch::Succeeded);
+            let Err(why) = self.wait_for_access_policy(arrived).await else {
+                return Ok(UsersFetch::Succeeded);
+            };
+            if self.requests.is_subscription_parked() {
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
+            let (word, mut error) = (self.permit.server.settings.unavailable.word(), Vec::new());
+            store::reply::error(&mut error, &format!("{word} {why}; not applied, safe to repeat"));
+            return Ok(UsersFetch::Failed(error));
         };
         // A node that withholds its data gets no answer from any leader. It must still admit the
         // commands that compare its data, as it would without one. But a witness has no users in its
@@ -87,8 +97,11 @@ impl<B: Backend> Connection<B> {
         }
         if is_withheld
             && !is_uninformed
-            && !access_control
-                .requires_fetch(policy, &Status { leader: None, ..self.backend.status() })
+            && !access_control.requires_fetch(
+                policy,
+                &Status { leader: None, ..self.backend.status() },
+                knows_secret,
+            )
         {
             return Ok(UsersFetch::Skipped(policy));
         }
@@ -99,5 +112,23 @@ impl<B: Backend> Connection<B> {
         let mut replies = Replies::of(Some(&outcome), &self.permit.server);
         replies.next(OperationInfo { name: "acl", writes: false }, &mut error);
         Ok(UsersFetch::Failed(error))
+    }
+
+    /// Waits until this node knows whom its cluster admits. The error says why it does not.
+    async fn wait_for_access_policy(&self, arrived: Time) -> Result<(), String> {
+        let server = &self.permit.server;
+        let deadline = arrived + Micros::from(server.settings.client_timeout);
+        while !self.client_session.login.knows_secret() {
+            let status = self.backend.status();
+            if access_reports::settle(server, &status) {
+                break;
+            }
+            server.access_conflict(&status).map_or(Ok(()), Err)?;
+            if (server.settings.clock)() >= deadline || server.stopping.get() {
+                return Err("this node's access settings have not reached the log".to_owned());
+            }
+            tokio::time::sleep(access_reports::UNSETTLED_INTERVAL).await;
+        }
+        Ok(())
     }
 }

@@ -7,6 +7,7 @@ use store::users::{DEFAULT_NAME, Refusal};
 use super::role;
 use crate::connection_state::{Call, ConnectionState};
 use crate::protocol::{Protocol, REDIS_VERSION};
+use crate::server::login::PasswordAge;
 
 /// Maximum length of a connection's name, in bytes.
 const MAX_NAME_BYTES: usize = 1024;
@@ -41,6 +42,8 @@ impl ConnectionState {
     /// fails.
     fn log_in(&self, user: &[u8], call: &mut Call) -> bool {
         if self.login.log_in(user, call.arguments.shift()) {
+            let is_older = self.login.password_age() == PasswordAge::Older;
+            call.node.server.statistics.borrow_mut().older_password_logins += u64::from(is_older);
             return true;
         }
         let (access_control, settings) = (&self.login.access_control, &call.node.server.settings);

@@ -15,7 +15,8 @@ use store::event_commands::NotificationSettings;
 use store::events::keys::Classes;
 use store::memory_commands::Gauge;
 use store::parameters::Values;
-use store::{glob, memory_commands, parameter_commands, reply};
+use store::users::access_policy::TlsFloor;
+use store::{access_commands, glob, memory_commands, parameter_commands, reply};
 
 use crate::connection_state::{Call, ConnectionState, quoted};
 use crate::fetch::{Fetched, LocalOnlyReason};
@@ -30,8 +31,8 @@ pub(crate) const HELP: &[&str] = &[
     "CONFIG <subcommand> [<argument> ...]",
     "GET <pattern> ...: parameters under their names in Redis.",
     "SET <name> <value> ...: changes maxmemory, maxmemory-policy, notify-keyspace-events,",
-    "    changes-max-bytes, loglevel, maxclients, timeout and those of SLOWLOG and LATENCY for",
-    "    the cluster, and those of replicas at this node until it stops.",
+    "    changes-max-bytes, loglevel, maxclients, timeout, tls-floor and those of SLOWLOG and",
+    "    LATENCY for the cluster, and those of replicas at this node until it stops.",
     "RESETSTAT: sets this node's counts of requests, errors and connections to zero.",
 ];
 
@@ -67,6 +68,8 @@ const MAXMEMORY_POLICY: &str = "maxmemory-policy";
 
 const NOTIFY_KEYSPACE_EVENTS: &str = "notify-keyspace-events";
 const CHANGES_MAX_BYTES: &str = "changes-max-bytes";
+
+const TLS_FLOOR: &str = "tls-floor";
 
 /// Minimum size of the change feed, in bytes. A smaller one could hardly hold a single change.
 const MIN_FEED_BYTES: u64 = 1000;
@@ -133,6 +136,8 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     }
     let mut all = [read_only_parameters(&server.settings), replicated].concat();
     all.extend(Parameter::all().map(|(name, each)| (name, server.parameter_text(each))));
+    let users = server.access_control.mirror.users();
+    all.extend(users.agreed_policy().map(|it| (TLS_FLOOR, it.adopted().tls.name().to_owned())));
     if server.mode == ClientMode::Cluster {
         all.push(("cluster-enabled", "yes".to_owned())); // the last value of a name counts
     }
@@ -147,7 +152,7 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
 /// Executes `CONFIG SET name value...`, atomically.
 pub(crate) fn config_set(state: &mut ConnectionState, call: Call) {
     let server = call.node.server;
-    let Changes { server_parameters, memory_setting, telling } =
+    let Changes { server_parameters, memory_setting, telling, tls_floor } =
         match parse_changes(&server.settings, call.arguments) {
             Ok(changes) => changes,
             Err(text) => return reply::error(call.out, &text),
@@ -164,6 +169,7 @@ pub(crate) fn config_set(state: &mut ConnectionState, call: Call) {
             "the setting for notifications or the change feed",
             event_parameters(telling.or(told)) != event_parameters(told),
         ),
+        (TLS_FLOOR, tls_floor.is_some()),
     ];
     if let Some(outcome) = config_outcome {
         let mut replies = Replies::of(Some(outcome), server);
@@ -174,7 +180,7 @@ pub(crate) fn config_set(state: &mut ConnectionState, call: Call) {
             Some(_) => {}
             None => return,
         }
-    } else if gauge.is_none() && (memory_setting, telling) != Default::default() {
+    } else if gauge.is_none() && (memory_setting, telling, tls_floor) != Default::default() {
         return reply::error(call.out, &server.not_caught_up_error());
     } else if let Some((what, _)) = changed.iter().find(|(_, differs)| *differs) {
         let error = format!("ERR CONFIG SET failed - {what} cannot be changed inside MULTI");
@@ -231,20 +237,26 @@ pub(crate) struct ClusterChanges {
 impl ClusterChanges {
     /// Returns `None` if the request is invalid.
     pub fn of(server: &RedisServer, words: Arguments) -> Option<ClusterChanges> {
-        let Changes { server_parameters, memory_setting, telling } =
+        let Changes { server_parameters, memory_setting, telling, tls_floor } =
             parse_changes(&server.settings, words).ok()?;
         let stated = [
             (MAXMEMORY, memory_setting.bytes.is_some()),
             (MAXMEMORY_POLICY, memory_setting.policy.is_some()),
             (NOTIFY_KEYSPACE_EVENTS, telling.notified.is_some()),
             (CHANGES_MAX_BYTES, telling.feed_bytes.is_some()),
+            (TLS_FLOOR, tls_floor.is_some()),
         ];
         let limit =
             (memory_setting != Setting::default()).then(|| memory_commands::set(memory_setting));
         let telling = (telling != NotificationSettings::default()).then(|| telling.command());
         let shared = server_parameters.into_iter().filter(|(parameter, _)| parameter.is_shared());
         Some(ClusterChanges {
-            store_commands: telling.into_iter().chain(limit).collect(),
+            store_commands: tls_floor
+                .map(access_commands::set_tls_floor)
+                .into_iter()
+                .chain(telling)
+                .chain(limit)
+                .collect(),
             names: stated.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect(),
             shared: shared.map(|(it, value)| (it.name().to_owned(), it.text(value))).collect(),
         })
@@ -270,13 +282,14 @@ struct Changes {
     server_parameters: Vec<(Parameter, i64)>,
     memory_setting: Setting,
     telling: NotificationSettings,
+    tls_floor: Option<TlsFloor>,
 }
 
 fn parse_changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String> {
     if !words.len().is_multiple_of(2) {
         return Err(reply::SYNTAX_ERROR.into());
     }
-    let mut changes = Changes::default();
+    let (mut changes, count) = (Changes::default(), words.len() / 2);
     while let Some(word) = words.next() {
         let is_named = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         let name = quoted(word);
@@ -300,6 +313,14 @@ fn parse_changes(settings: &Settings, mut words: Arguments) -> Result<Changes, S
                 continue;
             }
             return Err(failed("can't set immutable config"));
+        }
+        if is_named(TLS_FLOOR) {
+            let given = words.shift();
+            let floor = TlsFloor::ALL.iter().find(|it| given.eq_ignore_ascii_case(it.1.as_bytes()));
+            let unknown = || failed("argument must be off, offered, required or certificates");
+            changes.tls_floor = Some(floor.ok_or_else(unknown)?.0);
+            // The store may refuse it, and would then still apply the others.
+            return if count == 1 { Ok(changes) } else { Err(failed("it must be set alone")) };
         }
         if is_named(NOTIFY_KEYSPACE_EVENTS) || is_named(CHANGES_MAX_BYTES) {
             let NotificationSettings { notified, feed_bytes } = &mut changes.telling;

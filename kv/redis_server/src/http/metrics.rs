@@ -10,6 +10,7 @@ use store::link::Phase;
 use crate::fetch::Fetched;
 use crate::server::RedisServer;
 use crate::server::encryption::Tls;
+use crate::server::login::PasswordAge;
 use crate::server::statistics::Statistics;
 
 /// Returns the text of `/metrics`.
@@ -74,6 +75,12 @@ fn add_client_metrics(page: &mut Page, server: &RedisServer) {
         .by("tls", Tls::ALL.map(count));
     page.counter("raft_plaintext_connections_total", "Connections that were accepted without TLS.")
         .is(statistics.plaintext_connections);
+    let ages = Vec::from_iter(all.iter().map(|it| it.login.password_age()));
+    let count = |age: PasswordAge| (age.name(), ages.iter().filter(|it| **it == age).count());
+    page.gauge("raft_clients_by_password", "Open connections, by the password of their login.")
+        .by("password", PasswordAge::ALL.map(count));
+    page.counter("raft_older_password_logins_total", "Logins without the user's newest password.")
+        .is(statistics.older_password_logins);
     page.gauge("raft_clients_waiting", "Clients that wait for the cluster.")
         .is(server.waiting_clients());
     page.gauge("raft_clients_blocked", "Clients that wait for an element.")

@@ -1,8 +1,6 @@
 //! `SENTINEL FAILOVER`. The port is open to everybody, so this must never do what the port for
 //! clients would refuse to the same client as `RAFT.TRANSFER`.
 
-use std::net::SocketAddr;
-use std::rc::Rc;
 use std::time::Duration;
 
 use servers::node::mailbox::Mailbox;
@@ -11,10 +9,9 @@ use store::reply;
 use store::users::DEFAULT_NAME;
 
 use crate::backend::Backend;
-use crate::background::user_sync;
+use crate::background::{access_reports, user_sync};
 use crate::route_target;
 use crate::server::RedisServer;
-use crate::server::access::PROTECTED_MODE_ERROR;
 use crate::server::login::Login;
 
 /// Time allowed for a leadership transfer, in addition to the time of an election.
@@ -43,22 +40,23 @@ impl Credentials {
 pub async fn check_permissions(
     server: &RedisServer,
     backend: &impl Backend,
-    client: Option<SocketAddr>,
+    login: &Login,
     credentials: Option<&Credentials>,
 ) -> Result<(), Vec<u8>> {
     let (access_control, now) = (&server.access_control, (server.settings.clock)());
     if !user_sync::fetch_if_leader_known(access_control, backend, now).await {
         return Err(b"-TRYAGAIN the leader does not answer\r\n".into());
     }
-    if access_control.is_refused_by_protected_mode(client) {
-        return Err(PROTECTED_MODE_ERROR.into());
+    if !access_reports::settle(server, &backend.status()) {
+        return Err(b"-TRYAGAIN the access policy is not known yet\r\n".into());
     }
-    let login = Login::new(Rc::clone(access_control), client);
+    login.log_out();
+    login.refusal().map_or(Ok(()), Err)?;
     login.set_users_fetched(true);
     if let Some(Credentials { user, password }) = credentials
         && !login.log_in(user, password)
     {
-        access_control.acl_log.borrow_mut().record_failed_login(user, client, now);
+        access_control.acl_log.borrow_mut().record_failed_login(user, login.peer_address, now);
         return Err(b"-WRONGPASS invalid username-password pair or user is disabled.\r\n".into());
     }
     let request = arguments::encode([&b"raft.transfer"[..]]);

@@ -1,45 +1,48 @@
-//! Access control state that all connections share: this node's password, and its copy of the ACL
-//! users. The copy may be stale, so it is fetched from the cluster where that matters
-//! (docs/security.md).
+//! Access control state that all connections share: this node's settings, and its copy of the ACL
+//! users and the access policy. The copy may be stale, so it is fetched from the cluster where that
+//! matters (docs/security.md).
+
+mod differences;
 
 use std::cell::{Cell, RefCell};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use config::Password;
-use messages::health::{ClientAccess, PasswordFingerprint};
-use messages::{ClusterId, Operation};
-use servers::group::api::{Batch, Outcome, Status, Trouble};
-use servers::group::health::client_access::DefaultUser;
+use messages::{NodeId, Operation};
+use servers::group::api::{Batch, Outcome, Status};
 use servers::net::socket::Encryption;
 use states::{Role, Time};
+use store::users::access_policy::{AccessSettings, TlsFloor, salted};
 use store::users::mirror::UserMirror;
 use store::users::rule::PasswordHash;
 use store::users::user::User;
-use store::users::{DEFAULT_NAME, Refusal, UserId, Users};
+use store::users::{DEFAULT_NAME, PasswordTag, Refusal, UserId, Users};
 use subtle::ConstantTimeEq;
 
 use super::acl_log::AclLog;
 
 /// The reply to a client of another host in protected mode.
-pub const PROTECTED_MODE_ERROR: &[u8] =
+const PROTECTED_MODE_ERROR: &[u8] =
     b"-DENIED this node runs in protected mode: while no password is set, it \
     serves only clients at 127.0.0.1 and ::1. Set client.password (RAFT_CLIENT_PASSWORD), or \
     client.protected = false (RAFT_CLIENT_PROTECTED=false) if only trusted hosts can reach it\r\n";
 
-/// Explains why a node refuses clients although its own settings require no login.
-pub const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluster requires one. Set \
+/// The reply to a client whose connection is below the TLS floor.
+const BELOW_TLS_FLOOR_ERROR: &[u8] =
+    b"-DENIED the cluster requires TLS or client certificates, but this node's settings do not. \
+    Correct tls.clients and tls.client_certificates, and restart it. To do without, log in with \
+    the cluster's secret or at another node, and run: raft cli config set tls-floor off\r\n";
+
+/// Explains why a node refuses clients if the cluster requires a password without holding one.
+const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluster requires one. Set \
     client.password (RAFT_CLIENT_PASSWORD), and restart it. To do without, log in with the \
     cluster's secret or at a node that has a password, and run: raft cli acl setuser default nopass";
 
 /// The reply to a command for disaster recovery that only a leader could authorize.
 pub const USERS_ARE_UNKNOWN_ERROR: &[u8] = b"-NOAUTH this node is running, but its users may be \
     outdated, and there is no leader to ask. Log in with the cluster's secret, or with the node's \
-    client.password. If it has neither, restart it with RAFT_CLIENT_PASSWORD, and pass that in \
-    RAFT_PASSWORD\r\n";
-
-const PASSWORD_IS_REVOKED: &str = "client.password no longer logs clients in, because ACL SETUSER has \
-    removed it from the user default. Replace it with a password of that user, or add it again";
+    client.password. If it has neither, restart it with a new RAFT_CLUSTER_SECOND_SECRET, and \
+    pass that in RAFT_CLUSTER_SECRET\r\n";
 
 /// Settings for authentication, protected mode and encryption.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +51,10 @@ pub struct Access {
     pub password: Option<Password>,
     /// Whether clients of other hosts are refused while they would need no password.
     pub protected: bool,
+    /// How much TLS this node's settings offer or require.
+    pub tls: TlsFloor,
+    /// Whether the node's directory is older than access policies, so that it serves without one.
+    pub predates_policy: bool,
     /// Whether the node is a witness, which has no store to read the cluster's parameters from.
     pub is_witness: bool,
     /// The encryption of all connections, also of those to the sentinel.
@@ -73,14 +80,46 @@ pub enum FetchPolicy {
     BeforeAdminRequest,
 }
 
-/// Authenticates clients against this node's password and its copy of the ACL users.
+/// Where a connection comes from, and how it is protected.
+#[derive(Clone, Copy, Default)]
+pub struct Transport {
+    pub is_loopback: bool,
+    /// The highest floor that the connection meets.
+    pub tls: TlsFloor,
+}
+
+/// What follows from the users and this node's settings.
+#[derive(Clone, Copy, Default)]
+struct InForce {
+    /// The generation of the mirror that this was derived from.
+    generation: Option<u64>,
+    /// Whether this node's own password logs clients in. It counts only where the log has none.
+    has_own_password: bool,
+    needs_node_password: bool,
+    is_locked_by_users: bool,
+    /// Whether clients of other hosts are refused.
+    is_protected: bool,
+    tls: TlsFloor,
+}
+
+/// Authenticates clients against this node's copy of the ACL users and the access policy.
 pub struct AccessControl {
+    node: NodeId,
     password: Option<PasswordHash>,
     protected: bool,
+    tls: TlsFloor,
+    pub is_witness: bool,
     pub mirror: UserMirror,
     /// Whether the node's store keeps the mirror up to date.
     pub is_mirrored: bool,
     has_fetched_users: Cell<bool>,
+    /// Whether the node serves by the rules of level 14 until its cluster has a policy.
+    pub predates_policy: Cell<bool>,
+    /// Whether the cluster has confirmed a policy that this node's settings will not change.
+    pub is_settled: Cell<bool>,
+    in_force: Cell<InForce>,
+    /// The current warning about this node's settings.
+    pub warning: RefCell<Option<String>>,
     pub acl_log: RefCell<AclLog>,
 }
 
@@ -100,22 +139,63 @@ fn contains_hash(known: &[PasswordHash], given: &PasswordHash) -> bool {
     known.iter().fold(false, |found, known| found | bool::from(known.ct_eq(given)))
 }
 
-/// Derives a fingerprint from a password's hash, which is all that the users hold.
-fn fingerprint(hash: &PasswordHash, cluster: ClusterId) -> PasswordFingerprint {
-    let salted = hmac_sha256::HMAC::mac(hash, cluster.0.to_le_bytes());
-    PasswordFingerprint(u64::from_le_bytes(std::array::from_fn(|at| salted[at])))
-}
-
 impl AccessControl {
-    pub fn new(access: &Access) -> AccessControl {
+    pub fn new(node: NodeId, access: &Access) -> AccessControl {
         AccessControl {
+            node,
             password: access.password.as_ref().map(|password| hash_password(password.expose())),
             protected: access.protected,
+            tls: access.tls,
+            is_witness: access.is_witness,
             mirror: access.users.clone().unwrap_or_default(),
             is_mirrored: access.users.is_some(),
             has_fetched_users: Cell::new(false),
+            predates_policy: Cell::new(access.predates_policy),
+            is_settled: Cell::new(access.users.is_none()),
+            in_force: Cell::default(),
+            warning: RefCell::default(),
             acl_log: RefCell::default(),
         }
+    }
+
+    #[inline]
+    fn in_force(&self) -> InForce {
+        let generation = Some(self.mirror.generation());
+        if self.in_force.get().generation != generation {
+            self.in_force.set(InForce { generation, ..self.derive() });
+        }
+        self.in_force.get()
+    }
+
+    /// Returns the stricter of the policy and this node's settings.
+    #[cold]
+    fn derive(&self) -> InForce {
+        let users = self.mirror.users();
+        let adopted = users.policy().map(|it| *it.adopted()).unwrap_or_default();
+        let is_locked_by_users = users.get(UserId::ANONYMOUS).is_none();
+        let is_overruled = |own| {
+            users.agreed_policy().is_some()
+                && (adopted.password.is_some() || is_locked_by_users || users.is_revoked(own))
+        };
+        let own = self.password.as_ref().filter(|own| !is_overruled(own));
+        let needs_node_password = own.is_some() || users.requires_node_password();
+        let has_login = needs_node_password
+            || is_locked_by_users
+            || self.tls.max(adopted.tls) == TlsFloor::ClientCertificates;
+        InForce {
+            generation: None,
+            has_own_password: own.is_some_and(|own| !users.is_revoked(own)),
+            needs_node_password,
+            is_locked_by_users,
+            is_protected: (self.protected || adopted.is_protected) && !has_login,
+            tls: adopted.tls,
+        }
+    }
+
+    /// Returns this node's settings, as the log would hold them.
+    pub fn settings(&self, salt: u64) -> AccessSettings {
+        let password = self.password.as_ref().map(|own| salted(own, salt));
+        AccessSettings { password, is_protected: self.protected, tls: self.tls }
     }
 
     pub fn has_password(&self) -> bool {
@@ -126,67 +206,31 @@ impl AccessControl {
         contains_hash(self.password.as_slice(), given)
     }
 
-    /// Returns whether a node password requires clients to log in: this node's own, or the
-    /// passwords that all members have reported.
+    /// Returns whether the password of the nodes, or of this node, requires clients to log in.
     #[inline]
     pub fn needs_node_password(&self) -> bool {
-        self.has_password() || self.mirror.requires_password()
+        self.in_force().needs_node_password
     }
 
     /// Returns whether clients have to log in.
     #[inline]
     pub fn is_locked(&self) -> bool {
-        self.needs_node_password() || self.is_locked_by_users()
+        let in_force = self.in_force();
+        in_force.needs_node_password || in_force.is_locked_by_users
     }
 
-    /// Returns whether the user `default` has a password, or is off.
-    #[inline]
-    pub fn is_locked_by_users(&self) -> bool {
-        self.mirror.has_users() && self.mirror.users().get(UserId::ANONYMOUS).is_none()
+    /// Returns whether clients have to log in at every node.
+    pub fn is_locked_by_log(&self) -> bool {
+        self.in_force().is_locked_by_users || self.mirror.users().requires_node_password()
     }
 
     /// Returns whether clients of `default` must log in, but this node has no password to check.
     pub fn is_password_missing(&self) -> bool {
-        !self.has_password() && self.needs_node_password() && !self.is_locked_by_users()
-    }
-
-    /// Returns whom this node's own settings admit.
-    pub fn client_access(&self, cluster: ClusterId) -> ClientAccess {
-        match &self.password {
-            Some(own) => ClientAccess::Password(fingerprint(own, cluster)),
-            None if self.protected => ClientAccess::Loopback,
-            None => ClientAccess::Everyone,
-        }
-    }
-
-    /// Returns how clients log in as `default`, once the cluster has confirmed the users.
-    pub fn default_user(&self, cluster: ClusterId) -> Option<DefaultUser> {
-        if self.has_never_fetched_users() {
-            return None;
-        }
-        let users = self.mirror.users();
-        let enabled = users.get(UserId::DEFAULT).filter(|user| user.is_on);
-        let passwords = enabled.into_iter().flat_map(|user| &user.passwords);
-        let is_locked = users.get(UserId::ANONYMOUS).is_none();
-        Some(DefaultUser {
-            passwords: is_locked.then(|| passwords.map(|it| fingerprint(it, cluster)).collect()),
-            requires_node_password: users.node_passwords().is_required,
-            ignores_node_passwords: enabled.is_none() || users.node_passwords().are_revoked,
-        })
-    }
-
-    /// Returns a warning if this node's password is missing, or has no effect.
-    pub fn warning(&self) -> Option<Trouble> {
-        let is_revoked = |own| {
-            let is_on = self.mirror.users().get(UserId::DEFAULT).is_some_and(|user| user.is_on);
-            is_on && self.verify(DEFAULT_NAME, own).is_none()
-        };
-        let (kind, text) = match &self.password {
-            None if self.is_password_missing() => ("password-missing", PASSWORD_IS_MISSING),
-            Some(own) if is_revoked(own) => ("password-revoked", PASSWORD_IS_REVOKED),
-            _ => return None,
-        };
-        Some(Trouble { kind, about: None, lasts: 0, text: text.to_owned() })
+        let InForce { needs_node_password, is_locked_by_users, .. } = self.in_force();
+        !self.has_password()
+            && needs_node_password
+            && !is_locked_by_users
+            && self.mirror.users().policy().is_none_or(|it| it.adopted().password.is_none())
     }
 
     /// Appends the error reply for a request that is denied.
@@ -199,12 +243,19 @@ impl AccessControl {
         }
     }
 
-    /// Returns whether protected mode refuses a client at this address.
-    pub fn is_refused_by_protected_mode(&self, client: Option<SocketAddr>) -> bool {
-        let host = client.map(|address| address.ip().to_canonical());
-        let is_local =
-            host.is_some_and(|ip| ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST);
-        self.protected && !is_local && !self.is_locked()
+    /// Returns the highest floor that a connection to this node meets.
+    pub fn floor_met(&self, has_tls: bool) -> TlsFloor {
+        if has_tls { self.tls.max(TlsFloor::Required) } else { TlsFloor::Offered }
+    }
+
+    /// Returns the error for a connection that is refused whatever password it sends.
+    #[inline]
+    pub fn refusal_of(&self, transport: Transport) -> Option<&'static [u8]> {
+        let in_force = self.in_force();
+        if transport.tls < in_force.tls {
+            return Some(BELOW_TLS_FLOOR_ERROR);
+        }
+        (in_force.is_protected && !transport.is_loopback).then_some(PROTECTED_MODE_ERROR)
     }
 
     /// Returns whether every password is right for a user.
@@ -222,10 +273,35 @@ impl AccessControl {
 
     /// Returns whether a password is right for one of these users, even if that is disabled.
     pub fn has_valid_password(&self, users: &Users, user: &User, given: &PasswordHash) -> bool {
-        let own_counts = user.name == DEFAULT_NAME && !users.node_passwords().are_revoked;
-        contains_hash(&user.passwords, given)
-            || (own_counts && self.is_own_password(given))
+        self.tag_of(users, user, given).is_some()
+            || (user.name == DEFAULT_NAME
+                && self.in_force().has_own_password
+                && self.is_own_password(given))
             || self.takes_any_password(users, &user.name)
+    }
+
+    /// Returns the tag of a password that the log holds for this user.
+    pub fn tag_of(&self, users: &Users, user: &User, given: &PasswordHash) -> Option<PasswordTag> {
+        let policy = users.policy().filter(|_| user.name == DEFAULT_NAME);
+        let of_nodes = policy.and_then(|policy| {
+            policy.valid_password().filter(|it| it.ct_eq(&salted(given, policy.salt())).into())
+        });
+        let listed = || contains_hash(&user.passwords, given).then(|| PasswordTag::of(given));
+        of_nodes.map(|it| PasswordTag::of(it)).or_else(listed)
+    }
+
+    /// Returns whether the stored policy may not be the one that this node's settings lead to.
+    fn awaits_policy(&self) -> bool {
+        !self.is_settled.get()
+            && match self.mirror.users().agreed_policy() {
+                Some(policy) => {
+                    let own = self.settings(policy.salt());
+                    !self.is_witness
+                        && policy.reported_by(self.node) != Some(&own)
+                        && own != *policy.adopted()
+                }
+                None => !self.predates_policy.get(),
+            }
     }
 
     /// Returns whether the users have not been fetched from the cluster since this node started.
@@ -235,10 +311,15 @@ impl AccessControl {
 
     /// Returns whether, under this policy, a request must be refused unless the users can be
     /// fetched.
-    pub fn requires_fetch(&self, policy: FetchPolicy, status: &Status) -> bool {
+    pub fn requires_fetch(&self, policy: FetchPolicy, status: &Status, is_operator: bool) -> bool {
         match policy {
             FetchPolicy::IfLeaderKnown => false,
             FetchPolicy::Always => true,
+            FetchPolicy::UnlessLeaderless | FetchPolicy::BeforeAdminRequest
+                if !is_operator && self.awaits_policy() =>
+            {
+                true
+            }
             FetchPolicy::UnlessLeaderless | FetchPolicy::ForRecovery => {
                 status.leader.is_some() || status.forgetful || self.mirror.is_presumed()
             }

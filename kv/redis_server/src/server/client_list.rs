@@ -270,7 +270,9 @@ impl Client {
              multi-mem={queued_bytes} rbs=0 rbp=0 \
              obl=0 oll={blocks} omem={reply_bytes} tot-mem={total} events={events} cmd={command} \
              user={user} redir={redirect} resp={version} lib-name={library} lib-ver={release} \
-             tot-net-in={received} tot-net-out={sent} tot-cmds={commands} tls={tls}\n",
+             tot-net-in={received} tot-net-out={sent} tot-cmds={commands} tls={tls} \
+             password={password}\n",
+            password = self.login.password_age().name(),
             tls = self.tls.get().name(),
             watched = snapshot.watched_keys,
             library = self.library[0].borrow(),

@@ -3,27 +3,32 @@
 //! give access to newer data.
 
 use std::cell::{Cell, RefCell};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 
 use admin::Caller;
 use admin::server::audit::{Actor, User};
 use messages::Level;
+use servers::net::socket::Socket;
 use states::Time;
+use store::users::access_policy::TlsFloor;
 use store::users::rule::{PasswordHash, Rule};
-use store::users::{AccessRequest, DEFAULT_NAME, Refusal, UserId};
+use store::users::{AccessRequest, DEFAULT_NAME, PasswordTag, Refusal, UserId};
 
-use super::access::{self, AccessControl, FetchPolicy};
+use super::access::{self, AccessControl, FetchPolicy, Transport};
 
 /// The identity of a connection.
 pub struct Login {
     pub access_control: Rc<AccessControl>,
     pub peer_address: Option<SocketAddr>,
+    transport: Cell<Transport>,
     identity: RefCell<Identity>,
     /// The password of an [`Identity::User`], while its revocation would end the login.
     password: Cell<Option<PasswordHash>>,
-    /// The version of the users that the password was last checked against.
-    checked_version: Cell<u64>,
+    /// Lets the store check that password again.
+    tag: Cell<Option<PasswordTag>>,
+    /// The generation of the mirror that the password was last checked against.
+    checked_generation: Cell<u64>,
     /// Whether the client has itself asked to remove its password, and so stays logged in.
     revokes_own_password: Cell<bool>,
     /// Whether the users have been fetched from the cluster since the last request arrived.
@@ -41,17 +46,60 @@ enum Identity {
     Revoked,
 }
 
+/// Which of its user's passwords a client has logged in with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum PasswordAge {
+    None,
+    Newest,
+    Older,
+}
+
+impl PasswordAge {
+    pub const ALL: [PasswordAge; 3] = [PasswordAge::None, PasswordAge::Newest, PasswordAge::Older];
+
+    pub fn name(self) -> &'static str {
+        ["none", "newest", "older"][self as usize]
+    }
+}
+
 impl Login {
     pub fn new(access_control: Rc<AccessControl>, peer_address: Option<SocketAddr>) -> Login {
+        let host = peer_address.map(|address| address.ip().to_canonical());
+        let is_loopback =
+            host.is_some_and(|ip| ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST);
         Login {
             access_control,
             peer_address,
+            // Nothing is refused before the handshake has ended.
+            transport: Cell::new(Transport { is_loopback, tls: TlsFloor::ClientCertificates }),
             identity: RefCell::new(Identity::Anonymous),
             password: Cell::new(None),
-            checked_version: Cell::new(0),
+            tag: Cell::new(None),
+            checked_generation: Cell::new(0),
             revokes_own_password: Cell::new(false),
             are_users_fetched: Cell::new(false),
         }
+    }
+
+    /// Notes how the connection is encrypted. One that has proved the cluster's secret is always
+    /// admitted, and is logged in as a node.
+    pub fn on_connected(&self, socket: &Socket) {
+        if socket.knows_secret() {
+            self.transport.update(|it| Transport { is_loopback: true, ..it });
+            self.set_identity(Identity::User(UserId::OPERATOR));
+        } else {
+            let tls = self.access_control.floor_met(socket.has_certificates());
+            self.transport.update(|it| Transport { tls, ..it });
+        }
+    }
+
+    /// Returns the error for a client that the access policy does not admit on this connection.
+    #[inline]
+    pub fn refusal(&self) -> Option<&'static [u8]> {
+        // A client that has logged in stays, even if the password is dropped in protected mode.
+        let transport = self.transport.get();
+        let is_loopback = transport.is_loopback || !self.is_anonymous();
+        self.access_control.refusal_of(Transport { is_loopback, ..transport })
     }
 
     /// Logs in, and returns whether the password is correct. If not, the client keeps its identity.
@@ -59,29 +107,23 @@ impl Login {
         let given = access::hash_password(password);
         let Some(user) = self.access_control.verify(name, &given) else { return false };
         match self.are_users_fetched.get() {
-            true => self.confirm(user, name, given),
+            true => self.confirm(user, given),
             false => self.set_identity(Identity::Unconfirmed(name.to_vec(), given)),
         }
         true
     }
 
-    fn confirm(&self, user: UserId, name: &[u8], given: PasswordHash) {
+    fn confirm(&self, user: UserId, given: PasswordHash) {
         self.set_identity(Identity::User(user));
-        let users = self.access_control.mirror.users();
-        let has_password = !self.access_control.takes_any_password(&users, name);
-        self.password.set(has_password.then_some(given));
-        self.checked_version.set(users.version());
+        self.password.set(Some(given));
+        self.check_password(given);
     }
 
     fn set_identity(&self, identity: Identity) {
         self.identity.replace(identity);
         self.password.set(None);
+        self.tag.set(None);
         self.revokes_own_password.set(false);
-    }
-
-    /// Logs in a node or a subcommand that has proved the cluster's secret.
-    pub fn log_in_as_node(&self) {
-        self.set_identity(Identity::User(UserId::OPERATOR));
     }
 
     pub fn log_out(&self) {
@@ -90,19 +132,54 @@ impl Login {
 
     /// Ends the login if its password has been revoked. Returns whether it has ended in that way.
     pub fn end_if_revoked(&self) -> bool {
-        if self.access_control.mirror.has_users()
-            && let Some(given) = self.password.get()
-            && let users = self.access_control.mirror.users()
-            && self.checked_version.replace(users.version()) != users.version()
-            && let Some(user) = users.get(self.user_id())
-            && !self.access_control.has_valid_password(&users, user, &given)
+        if let Some(given) = self.password.get()
+            && self.checked_generation.get() != self.access_control.mirror.generation()
         {
-            match self.revokes_own_password.get() {
-                true => self.password.set(None),
-                false => self.set_identity(Identity::Revoked),
-            }
+            self.check_password(given);
         }
         *self.identity.borrow() == Identity::Revoked
+    }
+
+    fn check_password(&self, given: PasswordHash) {
+        let access_control = &self.access_control;
+        self.checked_generation.set(access_control.mirror.generation());
+        let users = access_control.mirror.users();
+        let Some(user) = users.get(self.user_id()) else { return };
+        let tag = access_control.tag_of(&users, user, &given);
+        // Only a cluster with a policy has the level for tags.
+        self.tag.set(tag.filter(|_| users.agreed_policy().is_some()));
+        match (
+            access_control.has_valid_password(&users, user, &given),
+            self.revokes_own_password.take(),
+        ) {
+            (true, _) => {}
+            (false, true) => self.password.set(None),
+            (false, false) => self.set_identity(Identity::Revoked),
+        }
+    }
+
+    /// Returns the tag of the password that the client's next request carries to the store.
+    pub fn tag(&self) -> Option<PasswordTag> {
+        self.tag.get().filter(|_| !self.revokes_own_password.get())
+    }
+
+    /// Returns whether the user has got another password since the one of this login.
+    pub fn password_age(&self) -> PasswordAge {
+        let users = self.access_control.mirror.users();
+        let given = match &*self.identity.borrow() {
+            Identity::Unconfirmed(_, given) => Some(*given),
+            _ => self.password.get(),
+        };
+        match users.get(self.user_id()).zip(given) {
+            Some((user, _)) if self.access_control.takes_any_password(&users, &user.name) => {
+                PasswordAge::None
+            }
+            Some((user, given)) if user.passwords.last().is_some_and(|it| *it != given) => {
+                PasswordAge::Older
+            }
+            Some(_) => PasswordAge::Newest,
+            None => PasswordAge::None,
+        }
     }
 
     /// Notes the rules of this client's `ACL SETUSER`, with hashed passwords.
@@ -132,9 +209,9 @@ impl Login {
         if are_users_fetched
             && self.is_unconfirmed()
             && let Some(user) = self.user()
-            && let Identity::Unconfirmed(name, given) = self.identity.replace(Identity::Anonymous)
+            && let Identity::Unconfirmed(_, given) = self.identity.replace(Identity::Anonymous)
         {
-            self.confirm(user, &name, given);
+            self.confirm(user, given);
         }
     }
 
@@ -154,10 +231,14 @@ impl Login {
         }
     }
 
+    pub fn knows_secret(&self) -> bool {
+        *self.identity.borrow() == Identity::User(UserId::OPERATOR)
+    }
+
     /// Returns how the client has logged in, for requests that are forwarded to the leader.
     pub fn caller(&self) -> Caller {
         match self.name() {
-            _ if self.user() == Some(UserId::OPERATOR) => Caller::KnowsSecret,
+            _ if self.knows_secret() => Caller::KnowsSecret,
             Some(name) if name != DEFAULT_NAME => Caller::NamedUser,
             _ => Caller::DefaultUser,
         }
@@ -190,7 +271,8 @@ impl Login {
         self.is_anonymous()
             && !access_control.needs_node_password()
             && !access_control.mirror.has_users()
-            && !access_control.has_never_fetched_users()
+            && access_control.is_settled.get()
+            && self.refusal().is_none()
     }
 
     fn user(&self) -> Option<UserId> {

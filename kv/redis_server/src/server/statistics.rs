@@ -17,6 +17,8 @@ pub struct Statistics {
     pub connections: u64,
     /// Connections without encryption, at the ports for clients and for Sentinel clients.
     pub plaintext_connections: u64,
+    /// Logins with a password that is not its user's newest.
+    pub older_password_logins: u64,
     /// Connections beyond `max_clients`.
     pub rejected_connections: u64,
     pub received_bytes: u64,

@@ -475,11 +475,11 @@ impl<'a> Call<'a> {
 
     #[inline]
     fn check_permissions(&self, View { store, scope, .. }: View) -> Result {
-        if !store.restricts(scope.user) || store.is_replaying_source() {
+        if !store.restricts(scope) || store.is_replaying_source() {
             return Ok(());
         }
         let claim = self.row.claim(self.arguments.clone(), store.state.level);
-        store.authorize(scope.user, claim).map_err(Refusal::error)
+        store.authorize(scope, claim).map_err(Refusal::error)
     }
 }
 

@@ -14,6 +14,8 @@ use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
 use crate::protocol::user_id::UserId;
+use crate::users::access_policy::PasswordRules;
+use crate::users::node_passwords::{FORGET, KEEP, REVOKE};
 use crate::users::registry::{DEFAULT_NAME, Users};
 use crate::users::rule::{self, Rule};
 use crate::users::user::User;
@@ -43,12 +45,25 @@ fn setuser(store: &mut Store, call: &mut Call) -> Result {
         }
     };
     let has_node_passwords = name == DEFAULT_NAME && store.state.level >= Level::FOURTEENTH;
+    let policy = users.policy.take_if(|it| has_node_passwords && it.is_agreed());
+    let (before, mut rules) = (user.passwords.clone(), PasswordRules::default());
     for word in &mut call.arguments {
+        if policy.is_some() && [KEEP, REVOKE, FORGET].contains(&word) {
+            rules.keeps_node_password |= word == KEEP;
+            continue;
+        }
         if has_node_passwords && users.node_passwords.change(word) {
             continue;
         }
-        let changed = Rule::parse(word, store.state.level).and_then(|rule| user.change(rule));
+        let changed = Rule::parse(word, store.state.level).and_then(|rule| match &policy {
+            Some(policy) if rules.note(&rule, &user, policy) => Ok(()),
+            _ => user.change(rule),
+        });
         changed.map_err(|reason| rule::refusal(word, reason))?;
+    }
+    if let Some(mut policy) = policy {
+        rules.finish(&before, &user, (&mut policy, &mut users.node_passwords));
+        users.policy = Some(policy);
     }
     users.all.insert(id, Arc::new(user));
     let size = users.encode().map_or(0, |bytes| bytes.len());

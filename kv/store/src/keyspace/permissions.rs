@@ -3,23 +3,24 @@
 use messages::Level;
 
 use crate::keyspace::store::Store;
+use crate::protocol::scope::Scope;
 use crate::protocol::user_id::UserId;
 use crate::users::{AccessRequest, Refusal};
 
 impl Store {
-    /// Returns whether some request of this user may be refused.
+    /// Returns whether some request with this scope may be refused.
     #[inline]
-    pub(crate) fn restricts(&self, user: UserId) -> bool {
-        !self.state.users.are_initial() || self.lacks_required_login(user)
+    pub(crate) fn restricts(&self, scope: Scope) -> bool {
+        !self.state.users.are_initial() || self.lacks_valid_login(scope)
     }
 
     /// Checks a request of a user.
     pub(crate) fn authorize<'a>(
         &self,
-        user: UserId,
+        scope @ Scope { user, .. }: Scope,
         claim: AccessRequest<'a>,
     ) -> Result<(), Refusal<'a>> {
-        if self.lacks_required_login(user) {
+        if self.lacks_valid_login(scope) {
             Err(Refusal::Unauthenticated)
         } else if self.effective_user(user) == user {
             self.state.users.admit(user, claim)
@@ -37,10 +38,13 @@ impl Store {
         }
     }
 
-    /// Returns whether the request is anonymous although a password is required. Only a node that
-    /// has no password, and has not learned of the requirement yet, submits such a request.
+    /// Returns whether the request lacks a required password, or has a revoked one. Only a node that
+    /// has not learned of that change yet submits such a request.
     #[inline]
-    fn lacks_required_login(&self, user: UserId) -> bool {
-        self.state.users.node_passwords.is_required && user == UserId::ANONYMOUS
+    fn lacks_valid_login(&self, scope: Scope) -> bool {
+        match scope.password {
+            Some(tag) => !self.state.users.has_password(scope.user, tag),
+            None => scope.user == UserId::ANONYMOUS && self.state.users.requires_node_password(),
+        }
     }
 }

@@ -3,10 +3,12 @@
 //! that the scope requires, these arguments make the request an unknown command, in both old and
 //! new versions.
 
+use std::num::NonZeroU32;
+
 use messages::Level;
 
 use crate::protocol::arguments::{Arguments, number_size, put_number};
-use crate::protocol::user_id::UserId;
+use crate::protocol::user_id::{PasswordTag, UserId};
 
 /// Number of databases.
 pub const DATABASES: u8 = 16;
@@ -21,6 +23,8 @@ pub struct Scope {
     pub database: u8,
     /// The user whose permissions the request has.
     pub user: UserId,
+    /// The password that the user has logged in with. A scope that has one needs level 15.
+    pub password: Option<PasswordTag>,
     /// Whether a session stores the reply. It is encoded only together with a user.
     pub in_session: bool,
     /// The level that the request needs. It is encoded only from [`Level::NINTH`] on.
@@ -40,7 +44,13 @@ impl Scope {
 
     fn decode(fields: &[u8]) -> Option<Scope> {
         let &[database @ 0..DATABASES, ref more @ ..] = fields else { return None };
+        let mut password = None;
         let (more, level) = match more {
+            [before @ .., a, b, c, d, level @ (15..)] if before.len() == 5 => {
+                password =
+                    Some(PasswordTag(NonZeroU32::new(u32::from_le_bytes([*a, *b, *c, *d]))?));
+                (before, Level((*level).into()))
+            }
             [before @ .., level @ (9..)] if matches!(before.len(), 0 | 5) => {
                 (before, Level((*level).into()))
             }
@@ -53,15 +63,16 @@ impl Scope {
             }
             _ => return None,
         };
-        Some(Scope { database, user, in_session, level })
+        Some(Scope { database, user, password, in_session, level })
     }
 
     /// Appends `request` with this scope to `out`, encoded as in the log.
     pub fn encode(self, request: &Arguments, out: &mut Vec<u8>) {
         put_number(out, 2 + request.len());
-        let mut fields = [self.database, self.in_session.into(), 0, 0, 0, 0, 0];
+        let mut fields = [self.database, self.in_session.into(), 0, 0, 0, 0, 0, 0, 0, 0, 0];
         fields[2..6].copy_from_slice(&self.user.0.to_le_bytes());
-        fields[self.bytes_before_level()] = self.level.0 as u8;
+        fields[6..10].copy_from_slice(&self.password.map_or(0, |it| it.0.get()).to_le_bytes());
+        fields[self.bytes_before_level()] = self.needed_level().0 as u8;
         for argument in [NAME, &fields[..self.encoded_field_bytes()]] {
             put_number(out, argument.len());
             out.extend_from_slice(argument);
@@ -80,11 +91,19 @@ impl Scope {
     }
 
     fn encoded_field_bytes(self) -> usize {
-        self.bytes_before_level() + usize::from(self.level >= Level::NINTH)
+        self.bytes_before_level() + usize::from(self.needed_level() >= Level::NINTH)
+    }
+
+    fn needed_level(self) -> Level {
+        if self.password.is_some() { self.level.max(Level::FIFTEENTH) } else { self.level }
     }
 
     fn bytes_before_level(self) -> usize {
-        if self.user == UserId::ANONYMOUS { 1 } else { 6 }
+        match (self.user, self.password) {
+            (_, Some(_)) => 10,
+            (UserId::ANONYMOUS, None) => 1,
+            (_, None) => 6,
+        }
     }
 
     /// Returns an encoded request with this scope before it.

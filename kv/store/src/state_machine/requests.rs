@@ -10,8 +10,8 @@ use crate::protocol::arguments::Arguments;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
 use crate::state_machine::{
-    blocking_queries, event_commands, export, memory_commands, parameter_commands,
-    password_reports, profiling, staging, subscriber_counts,
+    access_commands, blocking_queries, event_commands, export, memory_commands, parameter_commands,
+    profiling, staging, subscriber_counts,
 };
 
 impl Store {
@@ -59,10 +59,10 @@ impl Store {
         }
         match memory_commands::apply(self, request.clone())
             .or_else(|| event_commands::set(self, &request))
-            .or_else(|| password_reports::apply(self, &request))
             .or_else(|| parameter_commands::apply(self, request.clone()))
             .or_else(|| export::apply(self, &request))
             .map(Ok)
+            .or_else(|| access_commands::apply(self, request.clone()))
             .or_else(|| subscriber_counts::apply(self, request))?
         {
             Ok(()) => reply::ok(reply),

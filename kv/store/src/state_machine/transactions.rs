@@ -111,7 +111,7 @@ impl<'a> Transaction<'a> {
     /// Checks all permissions beforehand, so that a user who has lost one gets no part of the
     /// transaction.
     fn check(&self, view: View) -> Result<(), Refusal<'a>> {
-        if !view.store.restricts(view.scope.user) {
+        if !view.store.restricts(view.scope) {
             return Ok(());
         }
         let user = view.store.effective_user(view.scope.user);
@@ -122,7 +122,7 @@ impl<'a> Transaction<'a> {
             return Err(Refusal::Key(key));
         }
         self.calls(view).try_for_each(|(scope, row, arguments)| {
-            view.store.authorize(scope.user, row.claim(arguments, view.store.state.level))
+            view.store.authorize(scope, row.claim(arguments, view.store.state.level))
         })
     }
 
@@ -220,11 +220,11 @@ fn suffix(view: View, pair: &Pair) -> String {
 
 /// Checks a query for the versions of keys. A backup begins with one, so operators may always ask.
 fn check_watch<'a>(view: View, arguments: Arguments<'a>) -> Result<(), Refusal<'a>> {
-    if !view.store.restricts(view.scope.user) || view.scope.user == UserId::OPERATOR {
+    if !view.store.restricts(view.scope) || view.scope.user == UserId::OPERATOR {
         return Ok(());
     }
     let claim = AccessRequest::new("watch", TRANSACTION.union(FAST), &WATCHED, arguments);
-    view.store.authorize(view.scope.user, claim)
+    view.store.authorize(view.scope, claim)
 }
 
 /// Returns whether each key still has its version; `None` if `watched` is not a list of keys and

@@ -1,7 +1,7 @@
 //! The users as a node's server knows them: from the node's store, from the part of its log that is
 //! not applied yet, or by asking the cluster. Nothing that the store does may depend on this.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::protocol::arguments::{self, Arguments};
@@ -25,8 +25,7 @@ pub struct UserMirror(Arc<MirrorState>);
 struct MirrorState {
     /// Avoids taking the lock if no user was ever changed.
     has_users: AtomicBool,
-    /// Avoids taking the lock if no node has reported a password.
-    has_reports: AtomicBool,
+    generation: AtomicU64,
     known: Mutex<Known>,
 }
 
@@ -45,10 +44,10 @@ impl UserMirror {
         self.0.has_users.load(Ordering::Acquire)
     }
 
-    /// Returns whether the cluster requires every node to have a password.
+    /// Returns a number that rises after [`users`](UserMirror::users) has changed, without a lock.
     #[inline]
-    pub fn requires_password(&self) -> bool {
-        self.0.has_reports.load(Ordering::Acquire) && self.users().node_passwords.is_required
+    pub fn generation(&self) -> u64 {
+        self.0.generation.load(Ordering::Acquire)
     }
 
     /// Returns the users.
@@ -84,7 +83,9 @@ impl UserMirror {
             let Some(users) = Users::decode(answer) else { return false };
             self.publish(Arc::new(users));
         }
-        self.known().presumed = None;
+        if self.known().presumed.take().is_some() {
+            self.0.generation.fetch_add(1, Ordering::Release);
+        }
         true
     }
 
@@ -105,6 +106,7 @@ impl UserMirror {
         let mut known = self.known();
         if users.version > known.committed.version {
             known.committed = users;
+            self.0.generation.fetch_add(1, Ordering::Release);
         }
     }
 
@@ -112,11 +114,11 @@ impl UserMirror {
     pub(crate) fn presume(&self, users: Arc<Users>) {
         self.update_flags(&users);
         self.known().presumed = Some(users);
+        self.0.generation.fetch_add(1, Ordering::Release);
     }
 
     fn update_flags(&self, users: &Users) {
         self.0.has_users.fetch_or(!users.are_initial(), Ordering::Release);
-        self.0.has_reports.fetch_or(users.reports > 0, Ordering::Release);
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {

@@ -1,6 +1,6 @@
-//! What the cluster records about `client.password`, from level 14 on. That setting is one more
-//! password of the user `default`, but each node checks only its own. So the log says whether nodes
-//! must have one, and whether it still counts. It never holds the password or its hash.
+//! What the cluster records about `client.password` from level 14 on, until it has an
+//! [access policy](super::access_policy). Each node checks only its own password then, and the log
+//! says whether nodes must have one, and whether it still counts.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +13,9 @@ pub const REVOKE: &[u8] = b"revoke-node-passwords";
 /// The word that a server appends to an `ACL SETUSER default` that leaves the user without any
 /// password.
 pub const FORGET: &[u8] = b"forget-node-passwords";
+
+/// The rule with which an `ACL SETUSER default` leaves the nodes' password as it is.
+pub const KEEP: &[u8] = b"keepnodepass";
 
 /// The replicated state about the passwords in the nodes' settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,14 +34,8 @@ impl NodePasswords {
         *self != NodePasswords::default()
     }
 
-    /// Returns whether the cluster already knows or requires that this node has a password, so that
-    /// no report is needed.
-    pub fn is_known_for(&self, node: NodeId) -> bool {
-        self.is_required || self.holders.contains(&node)
-    }
-
     /// Records a node's report. A password becomes required once all `members` have one.
-    pub fn report(&mut self, node: NodeId, has_password: bool, members: &BTreeSet<NodeId>) {
+    pub(crate) fn report(&mut self, node: NodeId, has_password: bool, members: &BTreeSet<NodeId>) {
         if self.is_required {
             return;
         }

@@ -7,9 +7,10 @@ use messages::Level;
 use siphasher::sip::SipHasher13;
 
 use crate::protocol::arguments::{self, Arguments};
-use crate::protocol::user_id::UserId;
+use crate::protocol::user_id::{PasswordTag, UserId};
+use crate::users::access_policy::{self, AccessPolicy};
 use crate::users::node_passwords::NodePasswords;
-use crate::users::rule::Rule;
+use crate::users::rule::{PasswordHash, Rule};
 use crate::users::user::User;
 
 /// The name of the user that always exists.
@@ -21,6 +22,8 @@ pub(crate) const MARK: &[u8] = b"users";
 /// Marks the part of the encoded users that holds [`NodePasswords`]. No user's part has that name,
 /// since each begins with an id of four bytes.
 const NODE_PASSWORDS: &[u8] = b"nodes";
+/// Likewise marks the [`AccessPolicy`].
+const POLICY: &[u8] = b"policy";
 
 /// The rules of [`UserId::OPERATOR`].
 static OPERATOR: LazyLock<User> = LazyLock::new(|| User::unrestricted(DEFAULT_NAME));
@@ -30,9 +33,10 @@ static OPERATOR: LazyLock<User> = LazyLock::new(|| User::unrestricted(DEFAULT_NA
 pub struct Users {
     /// Number of changes so far.
     pub(crate) version: u64,
-    /// Number of those changes that were reports of nodes about their password.
+    /// Number of those changes that were made by the nodes, and not by `ACL` commands.
     pub(crate) reports: u64,
     pub(crate) node_passwords: NodePasswords,
+    pub(crate) policy: Option<AccessPolicy>,
     pub(crate) last: UserId,
     pub(crate) all: BTreeMap<UserId, Arc<User>>,
 }
@@ -41,7 +45,7 @@ impl Default for Users {
     fn default() -> Users {
         let all = BTreeMap::from([(UserId::DEFAULT, Arc::new(User::unrestricted(DEFAULT_NAME)))]);
         let node_passwords = NodePasswords::default();
-        Users { version: 0, reports: 0, node_passwords, last: UserId::DEFAULT, all }
+        Users { version: 0, reports: 0, node_passwords, policy: None, last: UserId::DEFAULT, all }
     }
 }
 
@@ -59,6 +63,42 @@ impl Users {
     /// Returns what is recorded about the passwords in the nodes' settings.
     pub fn node_passwords(&self) -> &NodePasswords {
         &self.node_passwords
+    }
+
+    /// Returns the access policy, once a node has reported its settings.
+    pub fn policy(&self) -> Option<&AccessPolicy> {
+        self.policy.as_ref()
+    }
+
+    /// Returns the access policy, once the hosts have agreed on it.
+    pub fn agreed_policy(&self) -> Option<&AccessPolicy> {
+        self.policy().filter(|it| it.is_agreed())
+    }
+
+    /// Returns whether clients must log in even if `default` has no password of its own.
+    #[inline]
+    pub fn requires_node_password(&self) -> bool {
+        self.node_passwords.is_required
+            || self.policy().is_some_and(|it| it.adopted().password.is_some())
+    }
+
+    /// Returns whether a node's settings can no longer make this a password of `default`.
+    pub fn is_revoked(&self, hash: &PasswordHash) -> bool {
+        self.node_passwords.are_revoked
+            || self
+                .policy()
+                .is_some_and(|it| it.is_revoked(&access_policy::salted(hash, it.salt())))
+    }
+
+    /// Returns whether a user still has the password that a request was sent with.
+    pub(crate) fn has_password(&self, id: UserId, tag: PasswordTag) -> bool {
+        let is_default = id == UserId::DEFAULT;
+        let of_nodes = self.policy().filter(|_| is_default).and_then(AccessPolicy::valid_password);
+        of_nodes.is_some_and(|it| PasswordTag::of(it) == tag)
+            || self.get(id).is_some_and(|user| {
+                user.passwords.iter().any(|it| PasswordTag::of(it) == tag)
+                    || (user.takes_any_password && !(is_default && self.requires_node_password()))
+            })
     }
 
     /// Returns the user that a client counts as; `None` if the client has to log in.
@@ -99,6 +139,7 @@ impl Users {
             let reports = self.reports.to_le_bytes().into();
             parts.push(list(vec![NODE_PASSWORDS.into(), reports, self.node_passwords.encode()]));
         }
+        parts.extend(self.policy().map(|policy| list(vec![POLICY.into(), policy.encode()])));
         Some(list(parts))
     }
 
@@ -115,6 +156,10 @@ impl Users {
                 users.node_passwords = NodePasswords::decode(words.next()?)?;
                 continue;
             }
+            if let Some(mut words) = words.strip_name(POLICY) {
+                users.policy = Some(AccessPolicy::decode(words.next()?)?);
+                continue;
+            }
             let (id, mut user) = (id(words.next()?)?, User::new(words.next()?));
             words.try_for_each(|word| user.change(Rule::parse(word, Level::NEWEST)?)).ok()?;
             users.all.insert(id, Arc::new(user));
@@ -122,8 +167,12 @@ impl Users {
         Some(users)
     }
 
-    /// Returns a hash of the users; 0 before the first change.
+    /// Returns a hash of the users; 0 before the first change. It leaves out the access policy, so
+    /// that a restored cluster has the digest of its backup.
     pub(crate) fn digest(&self) -> u64 {
-        self.encode().map_or(0, |bytes| SipHasher13::new().hash(&bytes))
+        let changes = self.policy().map_or(0, |it| it.changes);
+        let [version, reports] = [self.version, self.reports].map(|it| it.saturating_sub(changes));
+        let users = Users { version, reports, policy: None, ..self.clone() };
+        users.encode().map_or(0, |bytes| SipHasher13::new().hash(&bytes))
     }
 }

@@ -273,6 +273,13 @@ impl Content {
         }
     }
 
+    /// Lets the hosts that this is restored on set the access policy.
+    pub fn forget_hosts(&mut self) {
+        let mut users = export::users(&self.replicated.0).clone();
+        users.forget_hosts();
+        self.replicated.0.replace_users(users);
+    }
+
     /// Returns how many bytes of data a node must be able to hold to run this content.
     pub fn needed_capacity(&self) -> u64 {
         self.passed.needed_capacity(&self.replicated.0)

@@ -240,7 +240,7 @@ fn count_keys(cluster: &mut Cluster) -> Option<u64> {
 /// client.
 pub fn add_users(cluster: &mut Cluster, users: &Users) -> Result<(), String> {
     // The `reset` in each request must not lock out the clients that use the nodes' password.
-    let keep = [files::KEEP_NODE_PASSWORD];
+    let keep = [store::users::node_passwords::KEEP];
     let each = users.requests.iter();
     let each = each.map(|it| Vec::from_iter(Arguments::decode_unchecked(it).chain(keep)));
     for words in [vec![&b"MULTI"[..]]].into_iter().chain(each).chain([vec![&b"EXEC"[..]]]) {

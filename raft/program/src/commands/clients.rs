@@ -30,6 +30,7 @@ struct ClientGroup {
     user: String,
     name: String,
     tls: String,
+    password: String,
 }
 
 #[derive(Default, Serialize)]
@@ -142,6 +143,7 @@ fn measure(client: &mut Client) -> Result<BTreeMap<ClientGroup, Load>, NoAnswer>
             user: text("user"),
             name: text("name"),
             tls,
+            password: field(line, "password").unwrap_or("unknown").to_owned(),
         };
         let load = groups.entry(group).or_default();
         load.connections += 1;
@@ -161,19 +163,20 @@ fn table(rows: &[Row]) -> String {
         "user",
         "name",
         "tls",
+        "password",
         "connections",
         "commands/s",
         "in/s",
         "out/s",
     ]);
-    for Row { node, group: ClientGroup { host, user, name, tls }, load } in rows {
-        let texts = [*node, host, user, name, tls];
+    for Row { node, group: ClientGroup { host, user, name, tls, password }, load } in rows {
+        let texts = [*node, host, user, name, tls, password];
         let texts = texts.map(|it| if it.is_empty() { "-".to_owned() } else { text::plain(it) });
         let counts = [load.connections, load.commands_per_second].map(|it| it.to_string());
         let sizes = [load.received_bytes_per_second, load.sent_bytes_per_second].map(rounded_size);
         table.add_row(texts.into_iter().chain(counts).chain(sizes));
     }
-    for column in table.column_iter_mut().skip(5) {
+    for column in table.column_iter_mut().skip(6) {
         column.set_cell_alignment(CellAlignment::Right);
     }
     super::status::lines(&mut table).join("\n")

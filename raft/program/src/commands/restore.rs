@@ -207,8 +207,9 @@ fn read(source: DataSource, options: &options::Restore) -> anyhow::Result<(Conte
         return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }
     let users = users_of(&source, users, drops)?;
-    let (State { content, name, notes, .. }, described) =
+    let (State { mut content, name, notes, .. }, described) =
         select(source, users, drops, partial::selection(options))?;
+    content.forget_hosts();
     Ok((content, [vec![format!("restored {name}: {described}")], notes].concat().join("\n")))
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use admin::protocol::status::Name;
 use admin::server::takeover::Requests;
+use config::tls::Mode;
 use config::{Config, OFF};
 use console::logging;
 use messages::Level;
@@ -35,6 +36,7 @@ use servers::storage::{self, DirectoryDisk, Identity, Superblock};
 use states::Role;
 use store::Store;
 use store::capacity::{Policy, Setting, VoterReport};
+use store::users::access_policy::TlsFloor;
 use store::users::mirror::UserMirror;
 use tokio::sync::watch;
 
@@ -72,7 +74,7 @@ pub fn start_store<M: StateMachine + 'static>(
         .then(|| StoredUsers::load(&config.data, identity.cluster, &users));
     let store = Store::with_user_mirror(users.clone());
     let (events, machine) = (store.events(), machine(store));
-    let server = server_settings(config, identity, users, security);
+    let mut server = server_settings(config, identity, users, security);
     let listener = ports::for_clients(config, enable_keepalive)?;
     if let Some(system) = storage::needs_room_to_overwrite(&config.data) {
         log::warn!(
@@ -96,6 +98,7 @@ pub fn start_store<M: StateMachine + 'static>(
     let disk = DirectoryDisk::open_read_only(&config.data).ok();
     let superblock = disk.and_then(|disk| Superblock::read(&disk).ok());
     let first_level = superblock.map_or(Level::NEWEST, |superblock| superblock.first_level);
+    server.access.predates_policy = first_level < Level::FIFTEENTH;
     let is_wildcard =
         config.client_listen.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());
     let lacks_address = config.is_standalone && is_wildcard;
@@ -168,7 +171,14 @@ fn server_settings(
         write_stall_timeout: config.stall,
         access: Access {
             password: config.password.clone(),
-            protected: config.protected && !config.tls.client_certificates,
+            protected: config.protected,
+            tls: match config.tls.clients {
+                _ if config.tls.client_certificates => TlsFloor::ClientCertificates,
+                Mode::Required => TlsFloor::Required,
+                Mode::Allowed | Mode::Preferred => TlsFloor::Offered,
+                Mode::Off => TlsFloor::Off,
+            },
+            predates_policy: false,
             is_witness: !config.kind().holds_data(),
             encryption: security.clients.clone(),
             users: Some(users),

@@ -39,7 +39,7 @@ pub fn ask(address: &str, cluster: &str) -> Locks {
     Locks::from([(key.to_owned(), is_on)])
 }
 
-/// Returns a warning for each member that lacks a protection that another has. `newcomer` is the
+/// Returns a warning for each member whose peer port lacks a protection that another has. `newcomer` is the
 /// name and address of a node that is about to join.
 pub fn unprotected_members(
     status: &ClusterStatus,
@@ -55,13 +55,10 @@ pub fn unprotected_members(
         asked.into_iter().filter_map(|thread| thread.join().ok()).collect()
     });
     let with = |key: &str| nodes.iter().find(|(_, locks)| locks.get(key) == Some(&true));
-    let lack = |key: &str| {
-        let (other, _) = with(key).filter(|_| key != PASSWORD || with(USERS).is_none())?;
-        Some(format!("{key}, as node {other} does"))
-    };
+    let lack = |key: &str| with(key).map(|(other, _)| format!("{key}, as node {other} does"));
     let warning = |(name, locks): &(&str, Locks)| {
-        let off = locks.iter().filter(|(key, is_on)| !**is_on && *key != USERS);
-        let lacks: Vec<String> = off.filter_map(|(key, _)| lack(key)).collect();
+        let off = [SECRET, TLS_PEERS].into_iter().filter(|key| locks.get(*key) == Some(&false));
+        let lacks: Vec<String> = off.filter_map(lack).collect();
         (!lacks.is_empty()).then(|| TroubleStatus {
             node: (*name).to_owned(),
             kind: "open".to_owned(),

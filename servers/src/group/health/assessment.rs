@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use messages::health::DataCondition;
+use messages::health::RefusedClients;
 use messages::outcomes::Fitness;
 use messages::{LogTime, NodeId};
 use states::{Micros, PeerObservations, WallTime};
 
 use super::HealthTables;
-use super::client_access::AccessMismatch;
 use super::member_health::{ProgramCheck, SelfCheck, UnhealthyReason, Vitals};
 use crate::group::integrity::local_state::{Integrity, OwnHealth};
 use crate::group::peers::HeardPeer;
@@ -137,12 +137,15 @@ impl<'a> Assessment<'a> {
 
     /// Returns whether a member refuses clients, as far as this node knows.
     pub fn refuses_clients(&self, node: NodeId) -> bool {
-        self.tables.access.refuses_clients(node)
+        self.refused_clients(node) != RefusedClients::None
     }
 
-    /// Returns the members that refuse clients, as far as this node knows.
-    pub fn refusing_members(&self) -> &[(NodeId, AccessMismatch)] {
-        self.tables.access.refusing_members()
+    /// Returns which clients a member refuses, as far as this node knows.
+    pub fn refused_clients(&self, node: NodeId) -> RefusedClients {
+        match node == self.view.replica().id {
+            true => self.tables.refused_clients,
+            false => self.view.peers.refused_clients(node),
+        }
     }
 
     /// Returns what a leader tells its Raft core about the other voters: which of them may not lead,

@@ -44,7 +44,14 @@ impl Assessment<'_> {
             is_leader_new: !self.view.has_committed_as_leader(),
             full: all.iter().copied().filter(is_full).collect(),
             unsound: all.iter().copied().filter(is_unsound).collect(),
-            refusing_clients: self.tables.access.refusing_members().to_vec(),
+            refusing_clients: self
+                .view
+                .replica()
+                .membership()
+                .all()
+                .filter(|it| self.refuses_clients(*it))
+                .map(|it| (it, self.refused_clients(it)))
+                .collect(),
             broken_links: links
                 .filter(|(from, to)| from != to && self.is_broken(*from, *to))
                 .collect(),

@@ -3,11 +3,10 @@
 //! [`member_health`] defines a healthy member, and `assessment` applies that to this node and, at a
 //! leader, to all members. [`verdict`] judges the cluster from that evidence, and
 //! [`membership_guard`] a change of its members. `handshake` finds a data directory that is an older
-//! copy, and [`client_access`] the nodes that refuse clients. [`report`] is what the lifecycle is
+//! copy. [`report`] is what the lifecycle is
 //! told. The checks of the data itself are in [`integrity`](super::integrity).
 
 pub(super) mod assessment;
-pub mod client_access;
 mod evidence;
 pub(super) mod handshake;
 mod incarnations;
@@ -18,10 +17,10 @@ pub mod report;
 mod standby_lags;
 pub mod verdict;
 
+use messages::health::RefusedClients;
 use states::{Replica, Time};
 
 use self::assessment::Assessment;
-use self::client_access::AccessComparison;
 use self::handshake::Handshake;
 use self::member_health::Watermark;
 use self::new_voters::NewVoters;
@@ -33,7 +32,8 @@ use crate::group::view::ClusterView;
 /// What a node remembers about the health of the members.
 pub(super) struct HealthTables {
     pub handshake: Handshake,
-    pub access: AccessComparison,
+    /// Which clients this node refuses.
+    pub refused_clients: RefusedClients,
     pub standby_lags: StandbyLags,
     watermark: Watermark,
     new_voters: NewVoters,
@@ -50,7 +50,7 @@ impl HealthTables {
                 settings.known_incarnations.clone(),
                 replica,
             ),
-            access: AccessComparison::default(),
+            refused_clients: RefusedClients::None,
             standby_lags: StandbyLags::default(),
             watermark: Watermark::default(),
             new_voters: NewVoters::new(replica.membership()),
@@ -74,7 +74,6 @@ impl HealthTables {
     /// Notes that a member has sent its health report.
     pub fn on_report(&mut self, now: Time) {
         self.next_observation = now;
-        self.access.compare_soon();
     }
 
     /// Returns whether a leader must update its observations, and if so counts that as done. It must

@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use messages::health::RefusedClients;
 use messages::{Membership, NodeId};
 use states::{Role, quorum};
 
-use super::client_access::AccessMismatch;
 use crate::group::api::Status;
 
 /// Maximum number of combinations of failures that are examined while links are broken. It covers all
@@ -48,7 +48,7 @@ pub struct Evidence {
     /// The members that store new entries, but whose data or files are not known to be intact.
     pub unsound: Vec<NodeId>,
     /// The members that store new entries and vote, but whose settings make them refuse clients.
-    pub refusing_clients: Vec<(NodeId, AccessMismatch)>,
+    pub refusing_clients: Vec<(NodeId, RefusedClients)>,
     /// The links on which messages are known not to arrive, each as sender and receiver.
     pub broken_links: Vec<(NodeId, NodeId)>,
     /// The members about whose links to other followers nothing is known, because their version is too
@@ -188,29 +188,23 @@ impl Situation {
     pub fn verdict(&self) -> ClusterVerdict {
         let members = &*self.membership;
         let refusing = &self.evidence.refusing_clients;
-        let mismatch = |node| refusing.iter().find(|it| it.0 == node).map(|it| it.1);
-        let is_misconfigured = |node| mismatch(node).is_some_and(|it| !it.is_transitional());
+        let refused = |node| refusing.iter().find(|it| it.0 == node).map(|it| it.1);
+        let is_misconfigured = |node| refused(node) == Some(RefusedClients::All);
         let serving = self.without_relying_on(is_misconfigured);
         let serves = |node: &NodeId| {
             self.is_reliable_voter(*node)
                 && !self.evidence.witnesses.contains(node)
-                && mismatch(*node).is_none()
+                && refused(*node).is_none()
         };
         let servers = members.all().filter(serves).count() as i64;
         let (obstacle, mut survives) = (self.obstacle(), serving.tolerated_failures());
         if !refusing.is_empty() {
             survives = survives.min((servers - 1).max(0));
         }
-        let is_dispensable = |node: &NodeId| match mismatch(*node) {
-            // In a tie, this may be the only node that has the clients' password.
-            Some(AccessMismatch::OtherPassword)
-                if servers == 0 && self.is_reliable_voter(*node) =>
-            {
-                false
-            }
+        let is_dispensable = |node: &NodeId| match is_misconfigured(*node) {
             // Stopping such a node only takes a vote away, and is the way to repair it.
-            _ if is_misconfigured(*node) => self.is_dispensable(*node),
-            _ => serving.is_dispensable(*node),
+            true => self.is_dispensable(*node),
+            false => serving.is_dispensable(*node),
         };
         let hears_quorum = |leader| quorum::is_quorum(members, |it| self.are_connected(leader, it));
         let is_relied_on = |node: &NodeId| survives > 0 && self.is_reliable_voter(*node);

@@ -1,22 +1,22 @@
 //! Connects [`integrity`](crate::group::integrity) and [`health`](crate::group::health) with the
 //! Raft core and the outbox.
 
-use messages::health::{ClientAccess, HealthReport};
+use messages::health::{HealthReport, RefusedClients};
 use messages::outcomes::Fitness;
 use messages::{Content, NodeId};
 use states::Role;
 
 use super::Server;
-use crate::group::health::client_access::DefaultUser;
 use crate::group::health::verdict::Situation;
 use crate::group::integrity::digests::Comparison;
 use crate::group::integrity::local_state::HealthEvent;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    /// Records whom this node's settings admit, and the `default` user if the node knows it.
-    pub fn set_client_access(&mut self, access: ClientAccess, user: Option<DefaultUser>) {
-        self.health.access.set_own(access, user);
+    /// Records which clients this node refuses. It then leads only if no other node would serve
+    /// them, but it still campaigns: an operator needs a leader to repair that.
+    pub fn set_refused_clients(&mut self, refused: RefusedClients) {
+        self.health.refused_clients = refused;
         self.checks.digests.repeat_report();
     }
 
@@ -97,7 +97,7 @@ impl<M: StateMachine> Server<M> {
             application_version: self.settings.version,
             upgrade_consent: self.admin.upgrade.consent(),
             fitness,
-            client_access: self.health.access.own(),
+            refused_clients: self.health.refused_clients,
             handicap: self.leadership.reported_handicap(),
             ..of_data
         };

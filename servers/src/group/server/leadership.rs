@@ -26,7 +26,6 @@ impl<M: StateMachine> Server<M> {
         if self.leadership.update_handicap(self.now) {
             self.report_at_once();
         }
-        self.health.access.compare_if_due(view!(self));
         self.leadership.offers.forget_old(&self.raft, self.now);
         self.leadership.update_step_down(self.health.assess(view!(self), self.checks.own()));
         if self.transfer_if_outranked(faster.as_deref()) {

@@ -11,8 +11,8 @@ use states::{Decision, Micros, Role, Space, Time};
 use super::follower_lag::FollowerLag;
 use super::log_suppression::Finding;
 use super::{
-    PollInputs, ProblemSigns, client_access, disk_space, health, network_latency, overload,
-    replication, sync_latency, witness,
+    PollInputs, ProblemSigns, disk_space, health, network_latency, overload, replication,
+    sync_latency, witness,
 };
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::group::health::verdict::{ClusterVerdict, Obstacle};
@@ -60,7 +60,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 30] = [
+const CHECKS: [Check; 29] = [
     not_a_member,
     moved,
     no_leader,
@@ -81,7 +81,6 @@ const CHECKS: [Check; 30] = [
     lacking,
     refused,
     wrong_clocks,
-    client_access::check_refused_clients,
     health::wrong_data_or_damaged_log,
     health::check_disputed,
     health::check_unresolved_differences,

@@ -165,7 +165,7 @@ impl<'s> ScriptClient<'s> {
                 Err(ResolveError::Unknown) => return None,
             }
         };
-        Some(store.authorize(scope.user, claim))
+        Some(store.authorize(scope, claim))
     }
 
     fn emulate(&mut self, name: &str, arguments: &[&[u8]], reply: &mut Vec<u8>) {

@@ -98,7 +98,7 @@ pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> any
     }
     match health.link_problems().next() {
         Some(problem) => refuse(&text::plain(&problem)),
-        None if status.troubles.iter().any(|it| it.kind == "refuses-clients") => {
+        None if status.troubles.iter().any(|it| it.kind == "access-settings") => {
             refuse("the nodes admit different clients")
         }
         None => refuse("the other healthy voters are not a majority"),

@@ -113,7 +113,7 @@ pub fn refuse_outdated_users(
 fn are_same(one: &Users, other: &Users) -> bool {
     let rules = |users: &Users| {
         let all = Vec::from_iter(users.sorted().iter().map(|it| (it.name.clone(), it.rules())));
-        (all, users.node_passwords().are_revoked)
+        (all, users.node_passwords().are_revoked, users.policy().map_or(0, |it| it.revocations()))
     };
     rules(one) == rules(other)
 }
@@ -149,11 +149,11 @@ fn has_newer_users(content: &Content, cluster: ClusterId, users: &Users) -> bool
 fn accepts_login(users: &Users) -> bool {
     let Some(logins) = login::passwords() else { return true };
     if logins.is_empty() {
-        return users.get(UserId::ANONYMOUS).is_some() && !users.node_passwords().is_required;
+        return users.get(UserId::ANONYMOUS).is_some() && !users.requires_node_password();
     }
     logins.iter().any(|(name, password)| {
         let name = name.as_deref().unwrap_or(DEFAULT_NAME);
-        let may_be_own = name == DEFAULT_NAME && !users.node_passwords().are_revoked;
+        let may_be_own = name == DEFAULT_NAME && !users.is_revoked(&hash_password(password));
         users.named(name).is_some_and(|(_, user)| {
             let is_known = user.passwords.contains(&hash_password(password));
             user.is_on && (user.takes_any_password || is_known || may_be_own)

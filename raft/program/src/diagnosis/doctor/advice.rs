@@ -129,17 +129,10 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         }
 
         "certificate" => format!("Renew the file named in the message on node {node}."),
-        "password-missing" => {
-            format!("Give node {node} the client.password of the other nodes, and restart it.")
-        }
-        "refuses-clients" => "Give all data nodes the same value of the key named in the message, \
-             and restart those that you change. If --can-stop refuses that, first add the password \
-             of a correct node's settings: raft cli acl setuser default '>password'"
+        "access-settings" => "Give all nodes the same value of the key named in the message, and \
+             restart those that you change. A password must not be a revoked one. To use less TLS, \
+             first run: raft cli config set tls-floor off"
             .into(),
-        "password-revoked" => format!(
-            "Set client.password on node {node} to a current password of the user default, and \
-             restart it."
-        ),
         "open" => format!("Set the key named in the message on node {node}, and restart it."),
         "no-member" => format!(
             "If node {node} was removed, stop it. Otherwise, add it with `raft member add`."

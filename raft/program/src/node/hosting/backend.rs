@@ -28,15 +28,14 @@ pub struct NodeBackend {
 }
 
 impl NodeBackend {
-    /// Keeps the node informed of the size of its next snapshot, and of whom it admits.
+    /// Keeps the node informed of the size of its next snapshot, and of the clients that it refuses.
     pub async fn report_to_node(self: Rc<Self>) {
         let mut reported = None;
         loop {
             self.admin.mailbox.note_data_size(self.server.used_memory());
-            let current = self.server.client_access(self.admin.settings.names.cluster);
-            if reported.as_ref() != Some(&current) {
-                let (access, user) = reported.insert(current).clone();
-                self.admin.mailbox.set_client_access(access, user);
+            let current = self.server.refused_clients();
+            if reported.replace(current) != Some(current) {
+                self.admin.mailbox.set_refused_clients(current);
             }
             lazy_timer::sleep(Duration::from_secs(1)).await;
         }

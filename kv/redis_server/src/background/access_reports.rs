@@ -1,0 +1,97 @@
+//! Reports this node's access settings to the log, and decides when the node may serve data. Must
+//! never add to the log while nothing changes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use messages::{Level, Operation};
+use servers::group::api::{Batch, Status};
+use servers::os::lazy_timer;
+use states::{Micros, Role};
+use store::access_commands;
+use store::users::Users;
+use store::users::access_policy::Report;
+
+use super::user_sync;
+use crate::backend::Backend;
+use crate::server::RedisServer;
+
+/// The polling interval while clients may be waiting for the policy.
+pub const UNSETTLED_INTERVAL: Duration = Duration::from_millis(5);
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a leader waits for voters that are down, before the others agree without them.
+const PATIENCE: Micros = Micros(1_000_000);
+
+fn own_report(server: &RedisServer, status: &Status, users: &Users) -> Report {
+    let salt = users.policy().map_or_else(rand::random, |policy| policy.salt());
+    Report {
+        node: status.id,
+        salt,
+        settings: server.access_control.settings(salt),
+        members: status.membership.all().collect(),
+        voters: server.data_voters(status),
+        absent: BTreeSet::new(),
+    }
+}
+
+/// Returns whether this node may serve data by the policy that it has fetched. It may not if its
+/// own settings are about to change that, or it would briefly accept a password that was replaced.
+pub fn settle(server: &RedisServer, status: &Status) -> bool {
+    let access_control = &server.access_control;
+    access_control.predates_policy.update(|it| it || status.level == Level::FOURTEENTH);
+    if !access_control.is_settled.get() && !access_control.has_never_fetched_users() {
+        let users = access_control.mirror.users();
+        let adopted = |users: &Users| users.agreed_policy().map(|policy| *policy.adopted());
+        let is_kept =
+            |after: Users| access_control.is_witness || adopted(&after) == adopted(&users);
+        access_control.is_settled.set(match adopted(&users) {
+            Some(_) => users.after_report(&own_report(server, status, &users)).is_none_or(is_kept),
+            None => access_control.predates_policy.get(),
+        });
+    }
+    access_control.is_settled.get()
+}
+
+/// Keeps the log's record of this node's settings up to date, and logs any warning about them. The
+/// users must have been fetched from the cluster first. Never returns.
+pub async fn keep_settings_reported(server: &RedisServer, backend: &impl Backend) {
+    let (access_control, clock) = (&server.access_control, server.settings.clock);
+    let mut followed_at = clock();
+    loop {
+        let (status, users) = (backend.status(), access_control.mirror.users());
+        let mut report = own_report(server, &status, &users);
+        if status.role != Role::Leader {
+            followed_at = clock();
+        } else if clock() >= followed_at + PATIENCE {
+            let presence = server.presence.borrow();
+            report.absent.extend(presence.iter().filter(|(_, it)| it.is_down).map(|(id, _)| *id));
+        }
+        // A node without data may know only the first members, and take itself for a majority.
+        let is_due = status.level >= Level::FIFTEENTH
+            && !access_control.is_witness
+            && server.has_data(|| status.clone())
+            && report.members.contains(&status.id)
+            && users.after_report(&report).is_some();
+        if is_due && status.leader.is_some() {
+            // After a failure, the next check finds the same difference.
+            let operations = vec![Operation::Command(access_commands::report(&report).into())];
+            backend.submit(Batch { arrived: clock(), operations, stale: None }).await;
+        }
+        // A witness never receives the users through the log, and other nodes may lag.
+        if is_due || access_control.is_witness || !access_control.is_settled.get() {
+            user_sync::fetch_if_leader_known(access_control, backend, clock()).await;
+        }
+        let conflict = server.access_conflict(&status);
+        let is_stuck = conflict.is_some() || status.leader.is_none();
+        let warning = conflict.or_else(|| access_control.difference());
+        if access_control.warning.replace(warning.clone()) != warning {
+            warning.iter().for_each(|text| log::warn!("{text}"));
+        }
+        match settle(server, &status) {
+            true => lazy_timer::sleep(INTERVAL).await,
+            false if is_stuck => lazy_timer::sleep(20 * UNSETTLED_INTERVAL).await,
+            false => tokio::time::sleep(UNSETTLED_INTERVAL).await,
+        }
+    }
+}
