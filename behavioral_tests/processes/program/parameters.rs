@@ -195,8 +195,9 @@ fn the_doctor_compares_protected_mode_only_without_a_password() {
             doctor.envs(has_password.then_some(("RAFT_PASSWORD", "hush")));
             let output = doctor.args(["doctor", "--at", &cluster.address(1)]).output().unwrap();
             let said = String::from_utf8(output.stdout).unwrap();
-            said.contains("on nodes 1, 3").then_some(said)
+            let is_complete = has_password || said.contains("access-settings");
+            (is_complete && said.contains("on nodes 1, 3")).then_some(said)
         });
-        assert_eq!(said.contains("client.protected is false on node 2"), !has_password, "{said}");
+        assert_eq!(said.contains("the same client.protected"), !has_password, "{said}");
     }
 }

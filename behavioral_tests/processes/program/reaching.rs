@@ -90,11 +90,15 @@ fn a_follower_forwards_only_what_the_user_may_do() {
 #[test]
 fn a_witness_without_a_password_does_not_open_the_leader() {
     let mut cluster = Cluster::create(&builder(3, &[]).witness(true));
-    // While node 2 has no password, the cluster requires none.
-    cluster.set(1, "RAFT_CLIENT_PASSWORD", "hush");
     let secret = "5f1c0e7a9b3d48e2a6c47d10b8f3e95c";
     (1..=3).for_each(|node| cluster.set(node, "RAFT_CLUSTER_SECRET", secret));
-    [1, 3].into_iter().for_each(|node| cluster.start(node));
+    cluster.start_all();
+    cluster.ask(1, &["SET", "a", "1"]);
+    cluster.caught_up();
+    // While node 2 has no password, the cluster requires none.
+    cluster.kill_at_once(&[1, 2]);
+    cluster.set(1, "RAFT_CLIENT_PASSWORD", "hush");
+    cluster.start(1);
     await_some("a refusal", || {
         let mut stranger = Client::connect(&cluster.address(3), TIMEOUT).ok()?;
         let Reply::Error(error) = stranger.call(&["RAFT.SET", "lease", "0"]).ok()? else {

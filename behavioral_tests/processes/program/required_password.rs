@@ -98,10 +98,14 @@ fn a_new_cluster_whose_hosts_differ_waits_and_names_the_key() {
     cluster.set(1, PASSWORD, "hush");
     cluster.start_all();
     cluster.log_where(2, |line| line.contains("have the same client.password"));
-    assert_refused(&mut cluster.client(2), &["SET", "a", "2"], "");
+    let assert_waits = |cluster: &Cluster, node| {
+        let reply = cluster.client(node).call(&["SET", "a", "2"]);
+        assert!(matches!(reply, Ok(Reply::Error(_))), "{reply:?}");
+    };
+    assert_waits(&cluster, 2);
     assert!(status(&cluster).contains("admits no clients"));
     restart(&mut cluster, 2, "hush");
-    assert_refused(&mut cluster.client(3), &["SET", "a", "2"], "");
+    assert_waits(&cluster, 3);
     restart(&mut cluster, 3, "hush");
     await_some("a write", || {
         run(&cluster, 1, &[SECRET], "cli setnx a 1").status.success().then_some(())
@@ -111,7 +115,7 @@ fn a_new_cluster_whose_hosts_differ_waits_and_names_the_key() {
 
 #[test]
 fn editing_the_settings_replaces_the_password_and_closes_its_connections() {
-    let mut cluster = with_password(&three());
+    let mut cluster = with_password(&builder(3, &[(PASSWORD, "hush")]));
     let mut old = logged_in(&cluster, 3, "hush");
     restart(&mut cluster, 1, "new");
     assert_only(&cluster, "hush", &["new"]);

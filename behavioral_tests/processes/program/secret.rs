@@ -196,14 +196,11 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
     let refusal = "does not require cluster.secret, as all members do";
     let add = format!("member add {two} --yes");
     await_some("the refusal", || outcome(&mut run(&add)).1.contains(refusal).then_some(()));
-    let open = "node 2 says: this node does not require client.password, as node 1 does";
+    let open = "node 2 says: this node does not require cluster.secret, as node 1 does";
     assert!(succeeds(&mut run(&format!("{add} --allow-less-protection"))).contains(open));
-    // The new node refuses clients as soon as it learns that the cluster requires a password.
-    let missing = "this node has no password, but its cluster requires one";
+    let missing = "node 2 says: this node's client.password differs from the cluster's";
     await_some("the warning", || succeeds(&mut run("status")).contains(missing).then_some(()));
-    fails(&mut within(directory, &format!("status --at {two}")), "its cluster requires one");
-    succeeds(&mut run("cli acl setuser default >another"));
-    await_some("its end", || (!succeeds(&mut run("status")).contains(missing)).then_some(()));
+    fails(&mut within(directory, &format!("status --at {two}")), "NOAUTH");
 
     succeeds(&mut run("backup b.raft"));
     assert!(!succeeds(&mut run("cli raft.status")).contains(secret));

@@ -168,7 +168,7 @@ pub static KEYS: &[Key] = &[
         name: password::KEY,
         short: "client-password",
         required: false,
-        comment: "the password that this node requires from clients; empty for none",
+        comment: "the password for clients, the same on all nodes; empty for none",
         read: |config, value| set(&mut config.password, password::read(value)),
         show: |config| {
             password::show(config.password.as_ref().filter(|_| config.password_file.is_none()))

@@ -286,7 +286,11 @@ fn each_client_has_its_traffic() {
     let server = open(|_| {});
     let [mut client, mut admin] = [server.connect(), server.connect()];
     talk(&mut client, "set a 1 => +OK \n ping => +PONG");
-    tells(&mut admin, "client list id 1", &[" tot-net-in=41 tot-net-out=12 tot-cmds=2 tls=no\n"]);
+    tells(
+        &mut admin,
+        "client list id 1",
+        &[" tot-net-in=41 tot-net-out=12 tot-cmds=2 tls=no password=none\n"],
+    );
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn a_node_that_refuses_clients_gives_up_the_leadership_for_good() {
 fn the_leader_stays_if_no_other_node_would_serve_more_clients() {
     let mut bench = Bench::newest(3);
     let term = bench.server_mut(1).replica().term();
-    configure(&mut bench, &[1, 2, 3], RefusedClients::All);
-    bench.run_for(REPORTED);
+    configure(&mut bench, &[2, 3], RefusedClients::All);
+    configure(&mut bench, &[1], RefusedClients::All);
     assert_eq!(bench.server_mut(1).replica().term(), term);
 }

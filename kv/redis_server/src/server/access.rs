@@ -291,7 +291,7 @@ impl AccessControl {
     }
 
     /// Returns whether the stored policy may not be the one that this node's settings lead to.
-    fn awaits_policy(&self) -> bool {
+    fn awaits_policy(&self, status: &Status) -> bool {
         !self.is_settled.get()
             && match self.mirror.users().agreed_policy() {
                 Some(policy) => {
@@ -300,7 +300,11 @@ impl AccessControl {
                         && policy.reported_by(self.node) != Some(&own)
                         && own != *policy.adopted()
                 }
-                None => !self.predates_policy.get(),
+                // A new node without a leader has nothing to protect.
+                None => {
+                    !self.predates_policy.get()
+                        && (status.leader.is_some() || status.applied_index.0 > 0)
+                }
             }
     }
 
@@ -316,7 +320,7 @@ impl AccessControl {
             FetchPolicy::IfLeaderKnown => false,
             FetchPolicy::Always => true,
             FetchPolicy::UnlessLeaderless | FetchPolicy::BeforeAdminRequest
-                if !is_operator && self.awaits_policy() =>
+                if !is_operator && self.awaits_policy(status) =>
             {
                 true
             }

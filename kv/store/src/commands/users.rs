@@ -14,7 +14,7 @@ use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
 use crate::protocol::user_id::UserId;
-use crate::users::access_policy::PasswordRules;
+use crate::users::access_policy::revocation::PasswordRules;
 use crate::users::node_passwords::{FORGET, KEEP, REVOKE};
 use crate::users::registry::{DEFAULT_NAME, Users};
 use crate::users::rule::{self, Rule};

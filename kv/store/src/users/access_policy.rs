@@ -1,22 +1,15 @@
 //! Whom the cluster admits, from level 15 on: the nodes' password, protected mode and the TLS floor.
-//! Nodes report their settings, and the rules here decide which of them count ("The access policy"
-//! in `docs/internals/design.md`). A missing setting must never weaken the policy, and no setting
-//! must bring back a revoked password.
+//! See "The access policy" in `docs/internals/design.md`.
 
+mod adoption;
 mod encoding;
-mod revocation;
+pub(crate) mod revocation;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use messages::NodeId;
 
-use crate::protocol::user_id::UserId;
-use crate::users::node_passwords::NodePasswords;
-use crate::users::registry::Users;
 use crate::users::rule::PasswordHash;
-
-pub(crate) use revocation::PasswordRules;
 
 /// Maximum number of former passwords that are remembered.
 const MAX_FORMER_PASSWORDS: usize = 1024;
@@ -221,118 +214,5 @@ impl AccessPolicy {
         self.former.retain(|it| Some(it.0) != new);
         (self.is_password_revoked, self.may_drop_password) = (false, false);
         self.clear_edits(Key::Password);
-    }
-}
-
-impl Users {
-    /// Returns the users after a node's report, or `None` if it changes nothing.
-    pub fn after_report(&self, report: &Report) -> Option<Users> {
-        let Report { node, salt, settings, members, voters, absent } = report;
-        let mut users = self.clone();
-        let mut policy =
-            users.policy.take().unwrap_or(AccessPolicy { salt: *salt, ..AccessPolicy::default() });
-        if policy.salt != *salt {
-            return None;
-        }
-        policy.reports.retain(|node, _| members.contains(node));
-        let before = policy.reports.get(node).copied();
-        let is_changed = |key: &Key| before.is_none_or(|it| !key.is_same(&it.settings, settings));
-        let is_edited = Key::ALL
-            .map(|key| is_changed(&key) || before.is_some_and(|it| it.is_edited[key as usize]));
-        policy.reports.insert(*node, Reported { settings: *settings, is_edited });
-        let has_reported = |voter| policy.reports.contains_key(voter);
-        if policy.is_agreed {
-            // Only an edit changes the policy. A takeover, which changes the voters, must not.
-            for key in Key::ALL.into_iter().filter(is_changed) {
-                if policy.has_support(key, settings, voters) {
-                    users.adopt(&mut policy, key, settings);
-                }
-            }
-        } else if voters.contains(node)
-            && voters.difference(absent).all(has_reported)
-            && policy.conflict(voters).is_none()
-        {
-            users.agree(&mut policy, settings, voters);
-        }
-        self.with_policy_change(users, policy)
-    }
-
-    /// Returns the users with another TLS floor, or `None` if it has that value already.
-    ///
-    /// # Errors
-    /// If there is no policy, or the floor would rise above the settings of a node.
-    pub(crate) fn with_tls_floor(&self, floor: TlsFloor) -> Result<Option<Users>, &'static str> {
-        let policy =
-            self.agreed_policy().ok_or("ERR the nodes have not agreed on their settings")?;
-        if floor > policy.adopted.tls && policy.reports.values().any(|it| it.settings.tls < floor) {
-            return Err("ERR to raise tls-floor, change the nodes' settings and restart them");
-        }
-        let mut policy = policy.clone();
-        policy.adopted.tls = floor;
-        policy.clear_edits(Key::Tls);
-        Ok(self.with_policy_change(self.clone(), policy))
-    }
-
-    /// Makes the hosts of a restored cluster agree anew. The password stays unless they have one.
-    pub fn forget_hosts(&mut self) {
-        if let Some(policy) = &mut self.policy {
-            (policy.is_agreed, policy.reports) = (false, BTreeMap::new());
-        }
-    }
-
-    fn with_policy_change(&self, mut users: Users, mut policy: AccessPolicy) -> Option<Users> {
-        (self.policy.as_ref() != Some(&policy)).then(|| {
-            policy.changes = policy.changes.saturating_add(1);
-            users.version = users.version.saturating_add(1);
-            users.reports = users.reports.saturating_add(1);
-            Users { policy: Some(policy), ..users }
-        })
-    }
-
-    fn agree(&mut self, policy: &mut AccessPolicy, of: &AccessSettings, voters: &BTreeSet<NodeId>) {
-        let mut all = voters.iter().filter_map(|voter| policy.reported_by(*voter));
-        policy.adopted.is_protected = all.any(|it| it.is_protected);
-        (policy.adopted.tls, policy.is_agreed) = (of.tls, true);
-        let were_revoked = std::mem::take(&mut self.node_passwords.are_revoked);
-        self.adopt(policy, Key::Password, of);
-        // Level 14 has revoked the settings whatever their value, unless `default` has it too.
-        if were_revoked && let Some(password) = &of.password {
-            policy.is_password_revoked = self.place_of(password, policy.salt).is_none();
-        }
-        Key::ALL.into_iter().for_each(|key| policy.clear_edits(key));
-    }
-
-    fn adopt(&mut self, policy: &mut AccessPolicy, key: Key, settings: &AccessSettings) {
-        let floor = policy.adopted.tls;
-        match (key, settings.password) {
-            (Key::Protected, _) => policy.adopted.is_protected = settings.is_protected,
-            (Key::Tls, _) if settings.tls >= floor || floor < TlsFloor::Required => {
-                policy.adopted.tls = settings.tls;
-            }
-            (Key::Password, None) if policy.may_drop_password => policy.replace_password(None),
-            (Key::Password, new) if new == policy.adopted.password => {}
-            (Key::Password, Some(new)) if !policy.is_revoked(&new) => {
-                if policy.adopted.password.is_some() {
-                    self.end_passwords_before(&new, policy);
-                }
-                policy.replace_password(Some(new));
-                self.node_passwords = NodePasswords::default();
-            }
-            (Key::Tls | Key::Password, _) => return,
-        }
-        policy.clear_edits(key);
-    }
-
-    /// Removes the passwords that `default` got before this one, or all if it lacks this one.
-    fn end_passwords_before(&mut self, new: &SaltedHash, policy: &mut AccessPolicy) {
-        let place = self.place_of(new, policy.salt);
-        let Some(user) = self.all.get_mut(&UserId::DEFAULT).map(Arc::make_mut) else { return };
-        for ended in user.passwords.drain(..place.unwrap_or(user.passwords.len())) {
-            policy.retire(salted(&ended, policy.salt), false);
-        }
-    }
-
-    fn place_of(&self, password: &SaltedHash, salt: u64) -> Option<usize> {
-        self.get(UserId::DEFAULT)?.passwords.iter().position(|it| salted(it, salt) == *password)
     }
 }
