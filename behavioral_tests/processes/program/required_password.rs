@@ -1,6 +1,8 @@
 //! The cluster decides whom it admits, whatever one node's settings say (docs/security.md).
 
 use std::fs;
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
 use std::process::Output;
 
 use client::{Client, Reply};
@@ -133,6 +135,38 @@ fn an_edited_standalone_node_never_serves_the_former_password() {
     drop(early.call(&["READONLY"]));
     assert_ne!(early.call(&["GET", "a"]).ok(), Some(bulk("1")));
     assert_only(&cluster, "new", &["hush"]);
+}
+
+#[test]
+fn a_restore_or_a_recovery_keeps_the_policy_despite_a_mistyped_host() {
+    let mut cluster = with_password(&three());
+    restart(&mut cluster, 1, "hsuh");
+    assert_only(&cluster, "hush", &["hsuh"]);
+    let backup = || run(&cluster, 1, &[SECRET], "backup all.raft").status.success().then_some(());
+    await_some("a backup", backup);
+    done(&run(&cluster, 1, &[SECRET], "restore all.raft --cluster --yes"));
+    assert_only(&cluster, "hush", &["hsuh"]);
+    cluster.kill_at_once(&[2, 3]);
+    done(&run(&cluster, 1, &[SECRET], "recover --without 2 --without 3 --yes"));
+    cluster.log_where(1, |line| line.contains("client.password differs"));
+    assert_eq!(ask(&mut logged_in(&cluster, 1, "hush"), &["GET", "a"]), bulk("1"));
+    assert_refused(&mut cluster.client(1), &["AUTH", "hsuh"], "WRONGPASS");
+}
+
+#[test]
+fn the_first_password_closes_anonymous_subscribers() {
+    let mut cluster = Cluster::start_new(3, &[]);
+    assert_eq!(cluster.ask(3, &["SET", "a", "1"]), ok());
+    let mut subscriber = TcpStream::connect(cluster.address(3)).expect("it listens");
+    subscriber.set_read_timeout(Some(TIMEOUT)).expect("a socket");
+    subscriber.write_all(b"SUBSCRIBE news\r\n").expect("a socket");
+    subscriber.read_exact(&mut [0; 2]).expect("a reply");
+    for node in [1, 2] {
+        restart(&mut cluster, node, "hush");
+        logged_in(&cluster, node, "hush");
+    }
+    let end = subscriber.read_to_end(&mut Vec::new());
+    assert!(end.as_ref().map_or_else(|it| it.kind() == ErrorKind::ConnectionReset, |_| true));
 }
 
 #[test]

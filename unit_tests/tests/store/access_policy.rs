@@ -39,9 +39,14 @@ fn floor(name: &str) -> TlsFloor {
 fn after(steps: &str) -> Store {
     let mut store = upgraded(Store::new());
     let mut voters = BTreeSet::from([1, 2, 3].map(NodeId));
+    let mut absent = BTreeSet::new();
     for step in steps.split(", ") {
         let commands = match step.split_once('=') {
             Some(("floor", name)) => vec![access_commands::set_tls_floor(floor(name))],
+            Some(("down", node)) => {
+                absent.insert(NodeId(node.parse().unwrap()));
+                vec![]
+            }
             Some(("voter", node)) => {
                 voters = [NodeId(node.parse().unwrap())].into();
                 vec![]
@@ -52,9 +57,10 @@ fn after(steps: &str) -> Store {
                     node,
                     salt: SALT,
                     settings: settings(text),
-                    members: (1..=4).map(NodeId).collect(),
+                    predates_policy: false,
+                    members: (1..=5).map(NodeId).collect(),
                     voters: voters.clone(),
-                    absent: BTreeSet::new(),
+                    absent: absent.clone(),
                 };
                 nodes.into_iter().map(|node| access_commands::report(&report(node))).collect()
             }
@@ -123,6 +129,10 @@ fn a_new_cluster_has_a_policy_only_once_all_voters_agree() {
         ("1=A, 2=A, 3=B, 3=A", true),
         ("4=B, all=A", true),
         ("all=A, restore, 1=B, 2=B", false),
+        ("down=3, 1=A, 2=A", true),
+        ("3=B, down=3, 1=A, 2=A", false),
+        ("all=A/required, restore, down=3, 1=B/required, 2=B/required", true),
+        ("all=A/required, restore, down=3, 1=A, 2=A", false),
     ] {
         assert_eq!(export::users(&after(steps)).agreed_policy().is_some(), is_agreed, "{steps}");
     }
@@ -133,7 +143,8 @@ fn a_password_is_replaced_once_most_voters_have_been_edited() {
     check(&[
         ("all=-, 1=A", "open"),
         ("all=-, 1=A, 2=A", "A"),
-        ("all=-, >B, all=A", "AB"),
+        ("all=-, >B, all=A", "A"),
+        (">B, all=A", "AB"),
         ("all=A, 1=B", "A"),
         ("all=A, 1=B, 4=B", "A"),
         ("all=A, 1=B, 2=C", "A"),
@@ -147,6 +158,9 @@ fn a_password_is_replaced_once_most_voters_have_been_edited() {
         ("all=A, >B, all=B, resetpass >B, all=C", "C"),
         // A standby with a mistake takes over.
         ("all=A, 4=B, voter=4, 4=B", "A"),
+        ("all=A, voter=4, 4=B, 5=B", "A"),
+        ("all=A, 5=C, voter=4, 4=B, 5=B", "A"),
+        ("all=A, voter=4, 4=B, 4=C", "C"),
         ("all=A, restore, all=B", "B"),
     ]);
 }
@@ -161,7 +175,7 @@ fn a_missing_password_opens_nothing_without_nopass() {
         ("all=A, nopass, 1=-, 2=-", "open"),
         ("all=A, all=-, nopass", "open"),
         ("all=A, nopass, all=-, all=A", "A"),
-        ("all=A, nopass, >B, all=-", "AB"),
+        ("all=A, nopass, >B, all=-", "B"),
         ("all=A, nopass keepnodepass, all=-", "A"),
         ("all=A, resetpass >B, nopass", "open"),
     ]);
@@ -179,6 +193,7 @@ fn no_setting_revives_a_revoked_password() {
         ("all=A, all=B, resetpass >B, all=A", "B"),
         ("all=A, all=B, <A, all=A", "B"),
         ("all=A, >B, <B, all=B", "A"),
+        ("all=A, >B <B, all=B", "A"),
         ("all=A, resetpass >B, restore, all=A", "B"),
         ("all=A, resetpass >B, >A", "AB"),
         ("all=A, resetpass >B, all=C", "C"),

@@ -22,6 +22,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a leader waits for voters that are down, before the others agree without them.
 const PATIENCE: Micros = Micros(1_000_000);
+/// The same if they were up a moment ago, and are probably only slow to start.
+const PATIENCE_AFTER_FORMING: Micros = Micros(10_000_000);
 
 fn own_report(server: &RedisServer, status: &Status, users: &Users) -> Report {
     let salt = users.policy().map_or_else(rand::random, |policy| policy.salt());
@@ -29,6 +31,7 @@ fn own_report(server: &RedisServer, status: &Status, users: &Users) -> Report {
         node: status.id,
         salt,
         settings: server.access_control.settings(salt),
+        predates_policy: server.access_control.predates_policy.get(),
         members: status.membership.all().collect(),
         voters: server.data_voters(status),
         absent: BTreeSet::new(),
@@ -42,6 +45,9 @@ pub fn settle(server: &RedisServer, status: &Status) -> bool {
     access_control.predates_policy.update(|it| it || status.level == Level::FOURTEENTH);
     if !access_control.is_settled.get() && !access_control.has_never_fetched_users() {
         let users = access_control.mirror.users();
+        access_control
+            .predates_policy
+            .update(|it| it || users.policy().is_some_and(|it| it.was_serving()));
         let adopted = |users: &Users| users.agreed_policy().map(|policy| *policy.adopted());
         let is_kept =
             |after: Users| access_control.is_witness || adopted(&after) == adopted(&users);
@@ -57,13 +63,15 @@ pub fn settle(server: &RedisServer, status: &Status) -> bool {
 /// users must have been fetched from the cluster first. Never returns.
 pub async fn keep_settings_reported(server: &RedisServer, backend: &impl Backend) {
     let (access_control, clock) = (&server.access_control, server.settings.clock);
+    let patience =
+        if server.settings.access.is_self_formed { PATIENCE_AFTER_FORMING } else { PATIENCE };
     let mut followed_at = clock();
     loop {
         let (status, users) = (backend.status(), access_control.mirror.users());
         let mut report = own_report(server, &status, &users);
         if status.role != Role::Leader {
             followed_at = clock();
-        } else if clock() >= followed_at + PATIENCE {
+        } else if clock() >= followed_at + patience {
             let presence = server.presence.borrow();
             report.absent.extend(presence.iter().filter(|(_, it)| it.is_down).map(|(id, _)| *id));
         }

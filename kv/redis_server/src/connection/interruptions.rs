@@ -125,7 +125,9 @@ impl<B: Backend> Connection<B> {
             }
             server.access_conflict(&status).map_or(Ok(()), Err)?;
             if (server.settings.clock)() >= deadline || server.stopping.get() {
-                return Err("this node's access settings have not reached the log".to_owned());
+                return Err(
+                    "the log lacks the access settings of this node or another voter".to_owned()
+                );
             }
             tokio::time::sleep(access_reports::UNSETTLED_INTERVAL).await;
         }

@@ -30,8 +30,9 @@ const PROTECTED_MODE_ERROR: &[u8] =
 /// The reply to a client whose connection is below the TLS floor.
 const BELOW_TLS_FLOOR_ERROR: &[u8] =
     b"-DENIED the cluster requires TLS or client certificates, but this node's settings do not. \
-    Correct tls.clients and tls.client_certificates, and restart it. To do without, log in with \
-    the cluster's secret or at another node, and run: raft cli config set tls-floor off\r\n";
+    Correct tls.clients and tls.client_certificates, and restart it. To do without, run this at \
+    another node, or with the cluster's secret or a temporary RAFT_CLUSTER_SECOND_SECRET: raft cli \
+    config set tls-floor off\r\n";
 
 /// Explains why a node refuses clients if the cluster requires a password without holding one.
 const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluster requires one. Set \
@@ -55,6 +56,8 @@ pub struct Access {
     pub tls: TlsFloor,
     /// Whether the node's directory is older than access policies, so that it serves without one.
     pub predates_policy: bool,
+    /// Whether the cluster has formed itself from a list, so that all its hosts have just been up.
+    pub is_self_formed: bool,
     /// Whether the node is a witness, which has no store to read the cluster's parameters from.
     pub is_witness: bool,
     /// The encryption of all connections, also of those to the sentinel.
@@ -96,6 +99,7 @@ struct InForce {
     /// Whether this node's own password logs clients in. It counts only where the log has none.
     has_own_password: bool,
     needs_node_password: bool,
+    /// Whether the log holds a password of `default`, or that user is off.
     is_locked_by_users: bool,
     /// Whether clients of other hosts are refused.
     is_protected: bool,
@@ -173,10 +177,8 @@ impl AccessControl {
         let users = self.mirror.users();
         let adopted = users.policy().map(|it| *it.adopted()).unwrap_or_default();
         let is_locked_by_users = users.get(UserId::ANONYMOUS).is_none();
-        let is_overruled = |own| {
-            users.agreed_policy().is_some()
-                && (adopted.password.is_some() || is_locked_by_users || users.is_revoked(own))
-        };
+        let is_overruled =
+            |own| users.agreed_policy().is_some() && (is_locked_by_users || users.is_revoked(own));
         let own = self.password.as_ref().filter(|own| !is_overruled(own));
         let needs_node_password = own.is_some() || users.requires_node_password();
         let has_login = needs_node_password
@@ -227,10 +229,7 @@ impl AccessControl {
     /// Returns whether clients of `default` must log in, but this node has no password to check.
     pub fn is_password_missing(&self) -> bool {
         let InForce { needs_node_password, is_locked_by_users, .. } = self.in_force();
-        !self.has_password()
-            && needs_node_password
-            && !is_locked_by_users
-            && self.mirror.users().policy().is_none_or(|it| it.adopted().password.is_none())
+        !self.has_password() && needs_node_password && !is_locked_by_users
     }
 
     /// Appends the error reply for a request that is denied.

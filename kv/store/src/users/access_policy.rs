@@ -100,6 +100,8 @@ pub struct Report {
     pub salt: u64,
     /// The sender's settings.
     pub settings: AccessSettings,
+    /// Whether the sender serves by the rules of level 14 until the hosts agree.
+    pub predates_policy: bool,
     /// All members.
     pub members: BTreeSet<NodeId>,
     /// The voters that hold data.
@@ -124,6 +126,8 @@ pub struct AccessPolicy {
     pub(crate) changes: u64,
     /// Whether the hosts have agreed once. Until then, `adopted` is empty or comes from a backup.
     is_agreed: bool,
+    /// Whether the cluster has served at level 14, and so goes on until the hosts agree.
+    was_serving: bool,
     adopted: AccessSettings,
     /// Whether an ACL rule has removed the adopted password. A login is still required then.
     is_password_revoked: bool,
@@ -148,6 +152,11 @@ impl AccessPolicy {
     /// Returns whether the hosts have agreed on a first policy.
     pub fn is_agreed(&self) -> bool {
         self.is_agreed
+    }
+
+    /// Returns whether the cluster serves by the rules of level 14 until the hosts agree.
+    pub fn was_serving(&self) -> bool {
+        self.was_serving
     }
 
     /// Returns the settings that count for all nodes.

@@ -107,7 +107,12 @@ impl Users {
             return Some(&OPERATOR);
         }
         let user = self.all.get(&id.account())?;
-        (id != UserId::ANONYMOUS || (user.is_on && user.takes_any_password)).then_some(user)
+        let is_open = || {
+            user.is_on
+                && user.takes_any_password
+                && self.policy().is_none_or(|it| it.adopted().password.is_none())
+        };
+        (id != UserId::ANONYMOUS || is_open()).then_some(user)
     }
 
     /// Finds a user by name.

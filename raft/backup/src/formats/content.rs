@@ -17,6 +17,7 @@ use servers::storage::application::Application;
 use servers::storage::backup::{self, StandaloneFile};
 use store::snapshot_scan::SnapshotScan;
 use store::users::Users;
+use store::users::access_policy::AccessPolicy;
 use store::{Store, export};
 
 use super::chunk_copy::ChunkCopy;
@@ -273,11 +274,15 @@ impl Content {
         }
     }
 
-    /// Lets the hosts that this is restored on set the access policy.
-    pub fn forget_hosts(&mut self) {
+    /// Keeps the access policy of the cluster at `level` that this is restored into. Without one,
+    /// lets the hosts agree on theirs.
+    pub fn choose_policy(&mut self, running: Option<(&AccessPolicy, Level)>) {
         let mut users = export::users(&self.replicated.0).clone();
-        users.forget_hosts();
-        self.replicated.0.replace_users(users);
+        match running {
+            Some((policy, _)) => users.keep_policy(policy),
+            None => users.forget_hosts(),
+        }
+        self.replace_users(users, running.map_or(Level::FIRST, |it| it.1));
     }
 
     /// Returns how many bytes of data a node must be able to hold to run this content.

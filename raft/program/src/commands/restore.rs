@@ -209,7 +209,9 @@ fn read(source: DataSource, options: &options::Restore) -> anyhow::Result<(Conte
     let users = users_of(&source, users, drops)?;
     let (State { mut content, name, notes, .. }, described) =
         select(source, users, drops, partial::selection(options))?;
-    content.forget_hosts();
+    if !options.cluster {
+        content.choose_policy(None);
+    }
     Ok((content, [vec![format!("restored {name}: {described}")], notes].concat().join("\n")))
 }
 

@@ -179,6 +179,7 @@ fn server_settings(
                 Mode::Off => TlsFloor::Off,
             },
             predates_policy: false,
+            is_self_formed: config.pinned().is_none(),
             is_witness: !config.kind().holds_data(),
             encryption: security.clients.clone(),
             users: Some(users),

@@ -33,6 +33,9 @@ impl AccessControl {
             _ if self.is_witness => RefusedClients::None,
             _ if is_closed || self.is_password_missing() => RefusedClients::All,
             Some(policy) if differs(policy.adopted()) => RefusedClients::Some,
+            None if !self.is_settled.get() && self.warning.borrow().is_some() => {
+                RefusedClients::All
+            }
             _ => RefusedClients::None,
         }
     }

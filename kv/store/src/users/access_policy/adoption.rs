@@ -14,7 +14,7 @@ use crate::users::registry::Users;
 impl Users {
     /// Returns the users after a node's report, or `None` if it changes nothing.
     pub fn after_report(&self, report: &Report) -> Option<Users> {
-        let Report { node, salt, settings, members, voters, absent } = report;
+        let Report { node, salt, settings, predates_policy, members, voters, absent } = report;
         let mut users = self.clone();
         let mut policy =
             users.policy.take().unwrap_or(AccessPolicy { salt: *salt, ..AccessPolicy::default() });
@@ -23,23 +23,29 @@ impl Users {
         }
         policy.reports.retain(|node, _| members.contains(node));
         let before = policy.reports.get(node).copied();
-        let is_changed = |key: &Key| before.is_none_or(|it| !key.is_same(&it.settings, settings));
+        // A first report is no edit. After a takeover or a recovery, all nodes have new IDs.
+        let is_changed = |key: &Key| before.is_some_and(|it| !key.is_same(&it.settings, settings));
         let is_edited = Key::ALL
             .map(|key| is_changed(&key) || before.is_some_and(|it| it.is_edited[key as usize]));
         policy.reports.insert(*node, Reported { settings: *settings, is_edited });
-        let has_reported = |voter| policy.reports.contains_key(voter);
         if policy.is_agreed {
-            // Only an edit changes the policy. A takeover, which changes the voters, must not.
             for key in Key::ALL.into_iter().filter(is_changed) {
-                if policy.has_support(key, settings, voters) {
+                if voters.contains(node) && policy.has_support(key, settings, voters) {
                     users.adopt(&mut policy, key, settings);
                 }
             }
-        } else if voters.contains(node)
-            && voters.difference(absent).all(has_reported)
-            && policy.conflict(voters).is_none()
-        {
-            users.agree(&mut policy, settings, voters);
+        } else {
+            policy.was_serving |= predates_policy;
+            // Only all voters together may protect a restored copy less than its source.
+            let weakens = settings.tls < policy.adopted.tls
+                || (policy.adopted.is_protected && !settings.is_protected);
+            let is_awaited = |voter: &&NodeId| weakens || !absent.contains(voter);
+            if voters.contains(node)
+                && voters.iter().filter(is_awaited).all(|it| policy.reports.contains_key(it))
+                && policy.conflict(voters).is_none()
+            {
+                users.agree(&mut policy, settings, voters);
+            }
         }
         self.with_policy_change(users, policy)
     }
@@ -63,29 +69,54 @@ impl Users {
     /// Makes the hosts of a restored cluster agree anew. The password stays unless they have one.
     pub fn forget_hosts(&mut self) {
         if let Some(policy) = &mut self.policy {
-            (policy.is_agreed, policy.reports) = (false, BTreeMap::new());
+            (policy.is_agreed, policy.was_serving) = (false, false);
+            policy.reports.clear();
         }
     }
 
-    fn with_policy_change(&self, mut users: Users, mut policy: AccessPolicy) -> Option<Users> {
+    /// Gives the users of a backup the policy of the cluster that they are restored into. The
+    /// backup's password stays if that has none.
+    pub fn keep_policy(&mut self, running: &AccessPolicy) {
+        let own = self.policy.take().unwrap_or_default();
+        let mut policy = match (running.adopted.password, own.adopted.password) {
+            (None, password @ Some(_)) => {
+                let adopted = AccessSettings { password, ..running.adopted };
+                AccessPolicy { adopted, is_agreed: true, reports: BTreeMap::new(), ..own }
+            }
+            // The passwords that have replaced a revoked one go with the running cluster's users.
+            _ => {
+                AccessPolicy { changes: own.changes, is_password_revoked: false, ..running.clone() }
+            }
+        };
+        policy.may_drop_password = false;
+        self.set_policy(policy);
+    }
+
+    fn with_policy_change(&self, mut users: Users, policy: AccessPolicy) -> Option<Users> {
         (self.policy.as_ref() != Some(&policy)).then(|| {
-            policy.changes = policy.changes.saturating_add(1);
-            users.version = users.version.saturating_add(1);
-            users.reports = users.reports.saturating_add(1);
-            Users { policy: Some(policy), ..users }
+            users.set_policy(policy);
+            users
         })
+    }
+
+    fn set_policy(&mut self, mut policy: AccessPolicy) {
+        policy.changes = policy.changes.saturating_add(1);
+        self.version = self.version.saturating_add(1);
+        self.reports = self.reports.saturating_add(1);
+        self.policy = Some(policy);
     }
 
     fn agree(&mut self, policy: &mut AccessPolicy, of: &AccessSettings, voters: &BTreeSet<NodeId>) {
         let mut all = voters.iter().filter_map(|voter| policy.reported_by(*voter));
         policy.adopted.is_protected = all.any(|it| it.is_protected);
-        (policy.adopted.tls, policy.is_agreed) = (of.tls, true);
+        policy.adopted.tls = of.tls;
         let were_revoked = std::mem::take(&mut self.node_passwords.are_revoked);
         self.adopt(policy, Key::Password, of);
         // Level 14 has revoked the settings whatever their value, unless `default` has it too.
         if were_revoked && let Some(password) = &of.password {
             policy.is_password_revoked = self.place_of(password, policy.salt).is_none();
         }
+        (policy.is_agreed, policy.was_serving) = (true, false);
         Key::ALL.into_iter().for_each(|key| policy.clear_edits(key));
     }
 
@@ -99,7 +130,8 @@ impl Users {
             (Key::Password, None) if policy.may_drop_password => policy.replace_password(None),
             (Key::Password, new) if new == policy.adopted.password => {}
             (Key::Password, Some(new)) if !policy.is_revoked(&new) => {
-                if policy.adopted.password.is_some() {
+                // The first agreement records what was valid already, unless a backup had another.
+                if policy.is_agreed || policy.adopted.password.is_some() {
                     self.end_passwords_before(&new, policy);
                 }
                 policy.replace_password(Some(new));

@@ -14,6 +14,10 @@ fn number(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_le_bytes)
 }
 
+fn flags<const N: usize>(bytes: &[u8]) -> Option<[bool; N]> {
+    <[u8; N]>::try_from(bytes).ok().map(|it| it.map(|it| it != 0))
+}
+
 impl TlsFloor {
     pub(crate) fn decode(byte: u8) -> Option<TlsFloor> {
         TlsFloor::ALL.get(usize::from(byte)).map(|it| it.0)
@@ -41,7 +45,12 @@ impl Report {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let numbers = [self.node.0, self.salt].map(|it| it.to_le_bytes().into());
         let sets = [&self.members, &self.voters, &self.absent].map(encode_nodes);
-        list(numbers.into_iter().chain([self.settings.encode()]).chain(sets))
+        list(
+            numbers
+                .into_iter()
+                .chain([self.settings.encode(), vec![self.predates_policy.into()]])
+                .chain(sets),
+        )
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Report> {
@@ -50,6 +59,7 @@ impl Report {
             node: NodeId(number(words.next()?)?),
             salt: number(words.next()?)?,
             settings: AccessSettings::decode(words.next()?)?,
+            predates_policy: words.next()? == [1],
             members: decode_nodes(words.next()?)?,
             voters: decode_nodes(words.next()?)?,
             absent: decode_nodes(words.next()?)?,
@@ -59,7 +69,8 @@ impl Report {
 
 impl AccessPolicy {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let flags = [self.is_agreed, self.is_password_revoked, self.may_drop_password];
+        let flags =
+            [self.is_agreed, self.was_serving, self.is_password_revoked, self.may_drop_password];
         let former = self.former.iter().flat_map(|it| it.0.into_iter().chain([it.1.into()]));
         let reports = self.reports.iter().map(|(node, it)| {
             [&node.0.to_le_bytes()[..], &it.is_edited.map(u8::from), &it.settings.encode()].concat()
@@ -70,7 +81,6 @@ impl AccessPolicy {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<AccessPolicy> {
-        let flags = |bytes: &[u8]| <[u8; 3]>::try_from(bytes).ok().map(|it| it.map(|it| it != 0));
         let report = |bytes: &[u8]| {
             let (node, rest) = bytes.split_at_checked(8)?;
             let (is_edited, settings) = rest.split_at_checked(3)?;
@@ -79,13 +89,15 @@ impl AccessPolicy {
         };
         let mut words = Arguments::decode(bytes)?;
         let (salt, changes) = (number(words.next()?)?, number(words.next()?)?);
-        let [is_agreed, is_password_revoked, may_drop_password] = flags(words.next()?)?;
+        let [is_agreed, was_serving, is_password_revoked, may_drop_password] =
+            flags(words.next()?)?;
         let adopted = AccessSettings::decode(words.next()?)?;
         let (former, []) = words.next()?.as_chunks::<33>() else { return None };
         Some(AccessPolicy {
             salt,
             changes,
             is_agreed,
+            was_serving,
             adopted,
             is_password_revoked,
             may_drop_password,

@@ -13,7 +13,7 @@ pub(crate) struct PasswordRules {
     pub keeps_node_password: bool,
     has_reset: bool,
     has_nopass: bool,
-    /// The passwords that were removed by name, although the user does not list them.
+    /// The passwords that were removed by name.
     removed: Vec<SaltedHash>,
 }
 
@@ -23,12 +23,12 @@ impl PasswordRules {
         match rule {
             Rule::Reset | Rule::AnyPassword(false) => self.has_reset = true,
             Rule::AnyPassword(true) => self.has_nopass = true,
-            Rule::RemovePassword(hash) if !user.passwords.contains(hash) => {
+            Rule::RemovePassword(hash) => {
                 let password = salted(hash, policy.salt);
+                self.removed.push(password);
                 let is_known = policy.valid_password() == Some(&password)
                     || policy.former.contains(&(password, false));
-                self.removed.extend(is_known.then_some(password));
-                return is_known;
+                return is_known && !user.passwords.contains(hash);
             }
             _ => {}
         }
@@ -54,7 +54,9 @@ impl PasswordRules {
                 false => policy.retire(password, true),
             }
         }
-        if !self.keeps_node_password && (self.has_reset || self.has_nopass) {
+        // An earlier `nopass` has spared the nodes' password only so that it could be dropped.
+        let closes_again = policy.may_drop_password && !user.takes_any_password;
+        if !self.keeps_node_password && (self.has_reset || self.has_nopass || closes_again) {
             policy.former.iter_mut().for_each(|it| it.1 = true);
             policy.is_password_revoked |= !opens && of_nodes.is_some();
             policy.may_drop_password = opens;

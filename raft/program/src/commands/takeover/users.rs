@@ -49,14 +49,25 @@ pub fn choose(
     if wants_source && omits_users && source.are_initial() {
         return Err(refusal(exit::USAGE, "--with-users needs a source that includes the users"));
     }
-    let current = if wants_source { None } else { fetch(names, hosts)? };
-    if let Some(current) =
-        current.filter(|current| !has_newer_users(content, current.cluster, &current.users))
-    {
-        content.replace_users(current.users, current.level);
-        let text = "users and passwords stay as they are now; --with-users restores the source's";
-        return Ok(EffectOnUsers { text, locks_out: false });
+    let current = match fetch(names, hosts) {
+        Err(_) if wants_source => None,
+        fetched => fetched?,
+    };
+    match current {
+        Some(it) if has_newer_users(content, it.cluster, &it.users) => {}
+        // A cluster that new hosts have just bootstrapped has no users that are worth keeping.
+        Some(it) if !wants_source && !it.users.are_initial() => {
+            content.replace_users(it.users, it.level);
+            let text =
+                "users and passwords stay as they are now; --with-users restores the source's";
+            return Ok(EffectOnUsers { text, locks_out: false });
+        }
+        Some(it) => {
+            content.choose_policy(it.users.agreed_policy().map(|policy| (policy, it.level)))
+        }
+        None => content.choose_policy(None),
     }
+    let source = export::users(&content.replicated.0);
     let locks_out = !source.are_initial() && !accepts_login(source);
     if locks_out && !wants_source {
         let text = "the users of the source would refuse this command's login. Use the cluster's \
@@ -118,8 +129,7 @@ fn are_same(one: &Users, other: &Users) -> bool {
     rules(one) == rules(other)
 }
 
-/// Returns the newest users that any of these nodes of one cluster knows, unless they were never
-/// changed. A cluster that new hosts have just bootstrapped has none that are worth keeping.
+/// Returns the newest users that any of these nodes of one cluster knows.
 fn fetch(names: &[String], hosts: &Hosts) -> Result<Option<Current>, Failure> {
     let (mut facts, mut all) = (hosts.facts(), Vec::new());
     facts.retain(|host| names.iter().any(|name| name == host.name()));
@@ -131,7 +141,7 @@ fn fetch(names: &[String], hosts: &Hosts) -> Result<Option<Current>, Failure> {
             with_unchanged_note(Failure::new(exit::UNAVAILABLE, text::plain(&text)))
         })?);
     }
-    let newest = all.into_iter().filter(|it| !it.are_initial()).max_by_key(Users::acl_version);
+    let newest = all.into_iter().max_by_key(|it| (it.acl_version(), it.version()));
     let level = level.map_or(Level::FIRST, Level);
     Ok(newest.zip(facts.first()).map(|(users, it)| Current { cluster: it.cluster, level, users }))
 }
