@@ -44,6 +44,7 @@ impl Deployment<'_> {
         let lacks_tls = |it| it == host && variable == "RAFT_TLS_CLIENTS";
         self.check_access(lacks_tls)?;
         self.stop(host)?;
+        self[host].node.settings.remove(variable);
         self.write_all_settings()?;
         self.start(host)
     }

@@ -126,7 +126,7 @@ impl<M: StateMachine> SnapshotState<M> {
         if exports.is_due(now, applier.applied(), is_heard)
             && applier.deployment.is_trusted()
             && view.raft.effects().restored_snapshot_to_activate.is_none()
-            && let Some(meta) = meta_at_applied_index(view.replica().log(), &applier)
+            && let Some(meta) = meta_at_applied_index(view.replica().log(), applier)
             && !meta.membership.voters.is_empty()
         {
             exports.on_begun(now);

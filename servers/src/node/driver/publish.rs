@@ -99,10 +99,8 @@ impl<M: StateMachine + 'static> Driver<M> {
         if let Some(volume) = facts.disk_usage.volume {
             server.fit_budget_to_disk(volume.available);
         }
-        if !facts.disk_usage.is_low() {
-            if server.snapshots().is_retry_due(server.view()) {
-                server.request_snapshot();
-            }
+        if !facts.disk_usage.is_low() && server.snapshots().is_retry_due(server.view()) {
+            server.request_snapshot();
         }
         mailbox.published().observer().exchange_facts(&mut facts);
         let link = |peer| {
