@@ -74,7 +74,7 @@ debian() {
     as_root apt-get update -q
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "${missing[@]}"
     for package in "${missing[@]}"; do
-        if [[ -d /run/systemd/system && $package =~ ^(prometheus|redis-server|haproxy|nutcracker) ]]; then
+        if [[ -d /run/systemd/system && $package =~ ^(prometheus|redis-server|haproxy) ]]; then
             echo "Disabling the service $package that this has installed: the tests start their own"
             as_root systemctl disable --now "$package"
         fi

@@ -22,5 +22,12 @@ services:
   a: { <<: *node, hostname: a, volumes: ["data-a:/data"], ports: ["127.0.0.1:7001:7001"] }
   b: { <<: *node, hostname: b, volumes: ["data-b:/data"], ports: ["127.0.0.1:7002:7001"] }
   c: { <<: *node, hostname: c, volumes: ["data-c:/data"], ports: ["127.0.0.1:7003:7001"] }
+  # The one address for applications. It needs no credentials.
+  proxy:
+    <<: *node
+    hostname: proxy
+    environment: { RAFT_AT: "a,b,c" }
+    command: [proxy, --listen, "0.0.0.0:6379", --http, "127.0.0.1:9001"]
+    ports: ["127.0.0.1:6379:6379"]
 
 volumes: { data-a: {}, data-b: {}, data-c: {} }

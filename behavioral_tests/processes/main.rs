@@ -18,3 +18,4 @@ mod moving;
 mod names;
 mod portable;
 mod program;
+mod proxy;

@@ -20,7 +20,6 @@ from pathlib import Path
 from typing import Any
 
 from redis import Redis, RedisError
-from redis.exceptions import NoPermissionError
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 
@@ -93,10 +92,10 @@ class Counter:
 
 
 class Route:
-    """One of the page's two set-ups, with clients that increment counters through it."""
+    """The page's ring, with clients that increment counters through it."""
 
-    def __init__(self, name: str, client_for: Callable[[str], Any]) -> None:
-        self.name, self.client_for = name, client_for
+    def __init__(self, ring: Any) -> None:
+        self.ring = ring
         self.counters: list[Counter] = []
         self.streak = self.errors = 0
         self.numbers = itertools.count()
@@ -107,11 +106,11 @@ class Route:
 
     def write(self) -> None:
         while not self.stopping.is_set():
-            counter = Counter(f"{self.name}:{next(self.numbers)}")
+            counter = Counter(f"counter:{next(self.numbers)}")
             self.counters.append(counter)
             try:
                 for _ in range(INCREMENTS_PER_KEY):
-                    counter.replies.append(self.client_for(counter.key).incr(counter.key))
+                    counter.replies.append(self.ring[counter.key].incr(counter.key))
                     self.streak += 1
             except RedisError:
                 counter.has_failed, self.streak = True, 0
@@ -120,7 +119,7 @@ class Route:
 
     def await_service(self) -> None:
         self.streak = 0
-        wait(f"both clusters serve through the {self.name}", lambda: self.streak >= STREAK)
+        wait("both clusters serve", lambda: self.streak >= STREAK)
 
     def await_errors(self, count: int) -> None:
         """A route that ejects a cluster stops failing, so this does not insist."""
@@ -133,7 +132,7 @@ class Route:
             writer.join()
 
     def value(self, key: str) -> int:
-        (value,) = wait(f"a read of {key}", lambda: [self.client_for(key).get(key)])
+        (value,) = wait(f"a read of {key}", lambda: [self.ring[key].get(key)])
         return int(value or 0)
 
     def judge(self) -> bool:
@@ -147,11 +146,11 @@ class Route:
             doubled += max(0, value - count - counter.has_failed)
             misnumbered += counter.replies != list(range(1, count + 1))
         print(
-            f"{self.name}: {acknowledged} acknowledged increments, {lost} lost, {doubled} doubled, "
+            f"{acknowledged} acknowledged increments, {lost} lost, {doubled} doubled, "
             f"{misnumbered} counters with wrong replies, {self.errors} errors"
         )
         for port in CLUSTERS.values():
-            assert connect("127.0.0.1", port).keys(f"{self.name}:*"), "a cluster got no keys"
+            assert connect("127.0.0.1", port).keys("counter:*"), "a cluster got no keys"
         return not (lost or doubled or misnumbered)
 
 
@@ -168,40 +167,18 @@ def allowed_with_several_keys(port: int) -> set[str]:
     return allowed
 
 
-def check_denials(store: Any) -> None:
-    for_both, for_ring = blocks("sh")
-    subprocess.run(["sh", "-ec", for_both], check=True, stdout=subprocess.DEVNULL)
-    for port in CLUSTERS.values():
-        allowed = allowed_with_several_keys(port)
-        assert allowed == {"mget", "del", "unlink", "touch"}, allowed
-
-    keys = [f"split:{number}" for number in range(16)]
-    for remove in store.delete, store.unlink:
-        for key in keys:
-            store.set(key, key)
-        assert store.mget(keys) == [key.encode() for key in keys]
-        assert (store.touch(*keys), remove(*keys)) == (len(keys), len(keys))
-    try:
-        store.rpoplpush("from", "to")
-    except NoPermissionError:
-        pass
-    else:
-        raise AssertionError("the proxy has passed on a command for two clusters")
-
-    subprocess.run(["sh", "-ec", for_ring], check=True, stdout=subprocess.DEVNULL)
+def check_denials(script: str) -> None:
+    subprocess.run(["sh", "-ec", script], check=True, stdout=subprocess.DEVNULL)
     for port in CLUSTERS.values():
         allowed = allowed_with_several_keys(port)
         assert allowed == {"del", "unlink"}, allowed
 
 
-def start_proxies(launcher: Launcher) -> None:
-    commands = "haproxy -db -f haproxy.cfg", "nutcracker -c nutcracker.yml -a 127.0.0.1"
-    proxies = launcher.add(Server("proxies", CLUSTERS["a"]), *map(str.split, commands))
-    (proxies.directory / "haproxy.cfg").write_text(*blocks("haproxy"))
-    (proxies.directory / "nutcracker.yml").write_text(*blocks("yaml"))
-    proxies.start()
+def start_proxies(launcher: Launcher, script: str) -> None:
+    commands = ([launcher.raft, *line.split()[1:-1]] for line in script.splitlines())
+    launcher.add(Server("proxies", CLUSTERS["a"]), *commands).start()
     for port in CLUSTERS.values():
-        wait("HAProxy serves", connect("127.0.0.1", port).ping)
+        wait("the proxy serves", connect("127.0.0.1", port).ping)
 
 
 def run_example(code: str) -> dict[str, Any]:
@@ -215,40 +192,29 @@ def check(launcher: Launcher) -> bool:
         nodes[node].start()
     for cluster in CLUSTERS:
         await_leader(cluster)
-    start_proxies(launcher)
-    of_ring, of_proxy = map(run_example, blocks("python"))
-    check_denials(of_proxy["store"])
+    proxies, denials = blocks("sh")
+    start_proxies(launcher, proxies)
+    check_denials(denials)
+    route = Route(run_example(*blocks("python"))["ring"])
 
-    routes = [
-        Route("ring", lambda key: of_ring["ring"][key]),
-        Route("proxy", lambda _: of_proxy["store"]),
-    ]
-
-    def await_service() -> None:
-        for route in routes:
-            route.await_service()
-
-    await_service()
+    route.await_service()
     for cluster in itertools.islice(itertools.cycle(CLUSTERS), KILLS):
         leader = await_leader(cluster)
         nodes[leader].kill()
-        await_service()
+        route.await_service()
         nodes[leader].start()
 
     for node in members("a"):
         nodes[node].kill()
-    for route in routes:
-        route.await_errors(100)
+    route.await_errors(WRITERS)
     for node in members("a"):
         nodes[node].start()
     await_leader("a")
-    await_service()
+    route.await_service()
 
-    for route in routes:
-        route.stop()
+    route.stop()
     print(f"killed {KILLS} leaders, and then a whole cluster")
-    verdicts = [route.judge() for route in routes]
-    return all(verdicts)
+    return route.judge()
 
 
 def main() -> None:

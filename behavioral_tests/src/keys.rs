@@ -4,6 +4,7 @@
 
 mod order;
 mod pressure;
+mod proxied;
 mod queues;
 
 use std::collections::{HashMap, HashSet};
@@ -18,6 +19,7 @@ use servers::group::api::{Batch, Outcome};
 use store::{Store, arguments};
 
 use self::pressure::Pressure;
+use self::proxied::Proxied;
 use self::queues::Queues;
 
 /// Pairs of keys; only a few, so that clients use the same ones. Each batch uses a single pair, and
@@ -79,6 +81,7 @@ pub struct Keys {
     pressure: Pressure,
     /// The waiters and subscribers of the runs without a limit.
     queues: Queues,
+    proxied: Proxied,
     /// The requests that `pressure` has drawn.
     pressing: HashSet<Bytes>,
 }
@@ -303,15 +306,18 @@ impl Workload for Keys {
     }
 
     fn inside(&mut self, inside: Inside<'_, Store>) -> Result<Vec<(u64, Batch)>, Violation> {
-        if self.has_limit == Some(false) && self.profile.is_none() {
-            self.queues.on_turn(inside)
-        } else {
-            Ok(Vec::new())
+        match self.profile {
+            Some(Profile::Proxy) => self.proxied.on_turn(inside),
+            None if self.has_limit == Some(false) => self.queues.on_turn(inside),
+            _ => Ok(Vec::new()),
         }
     }
 
     fn on_own_outcome(&mut self, tag: u64, outcome: Outcome) -> Result<(), Violation> {
-        self.queues.on_outcome(tag, outcome)
+        match self.profile {
+            Some(Profile::Proxy) => self.proxied.on_outcome(tag, outcome),
+            _ => self.queues.on_outcome(tag, outcome),
+        }
     }
 
     fn finish(&mut self) -> Result<Checked, Violation> {

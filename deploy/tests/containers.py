@@ -11,8 +11,8 @@ SETTINGS = {"RAFT_CLUSTER_SECRET": "the secret of three containers", "RAFT_CLIEN
 class Compose(Containers):
     def up(self, name):
         service = self.services[name]
-        volumes = [f"--volume={volume['source']}:{volume['target']}" for volume in service["volumes"]]
-        flags = ["--detach", "--memory", service["mem_limit"], *volumes, service["image"]]
+        volumes = [f"--volume={volume['source']}:{volume['target']}" for volume in service.get("volumes", [])]
+        flags = ["--detach", "--memory", service["mem_limit"], *volumes, service["image"], *(service.get("command") or [])]
         self.name({name: self.container(service["hostname"], service["environment"], *flags)})
 
     def await_health(self):
@@ -29,11 +29,12 @@ class Compose(Containers):
         self.up("a")
         until("c waits for a name that does not resolve", lambda: "waits: node b does not answer (b:" in self.log("c"))
         self.up("b")
+        self.up("proxy")
         self.await_health()
         self.assertIn("Uid:\t65532", run(*self.podman, "exec", "a", "cat", "/proc/1/status"))
         info = (*self.podman, "exec", "a", "raft", "cli", "info", "memory")
         until("the limit of the cgroup counts", lambda: f"raft_memory_of_smallest_voter:{1 << 30}" in run(*info))
-        check = self.write(lambda: [self.names[name] for name in self.services], "hush")
+        check = self.write(lambda: [self.names[name] for name in "abc"], "hush")
 
         self.end_container("b")
         run(*self.podman, "volume", "rm", "data-b")
@@ -41,7 +42,7 @@ class Compose(Containers):
         until("b is filled again", lambda: "this node has everything, and votes" in self.log("b"))
 
         run(*self.podman, "rm", "--all", "--force", "--time", "0")
-        for name in "bca":
+        for name in "b", "c", "a", "proxy":
             self.up(name)
         self.await_health()
         check()

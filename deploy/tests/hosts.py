@@ -164,7 +164,7 @@ class Hosts(Site):
         self.assertRegex(notices, r"==== libmimalloc-sys [^=]*Microsoft Corporation")
         self.assertIn("Lua.org, PUC-Rio", notices)
         units = "raft.service raft-backup.service raft-backup.timer raft-follow.service raft-archive.service"
-        units += " raft-drill.service raft-drill.timer"
+        units += " raft-drill.service raft-drill.timer raft-proxy.service"
         self.assertEqual(self.on("a", f"systemd-analyze verify --man=no {units} 2>&1"), "")
         self.on("a", "systemd-analyze security --threshold=20 raft.service")
         complete = ". /usr/share/bash-completion/completions/raft; COMP_WORDS=(raft check-config --h); COMP_CWORD=2"

@@ -10,16 +10,16 @@ sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 
 import archiving
 import beside_version
-import client_gaps
 import congestion
 import distance
+import failover
 import figures
 import following
 import instructions
 import loading
-import lost_jobs
 import memory_limit
 import overload
+import proxying
 import recovery
 import switching
 import two_sites
@@ -27,8 +27,8 @@ import witness
 
 BENCHMARKS: dict[ModuleType, str] = {
     figures: "throughput, failover and more, compared with Redis and etcd; updates the manual",
-    lost_jobs: "jobs that BullMQ and Celery lose while servers fail",
-    client_gaps: "how long Redis clients wait while nodes are killed; updates the manual",
+    failover: "what clients and job queues see when their host fails; updates the manual",
+    proxying: "the cost of `raft proxy` compared with HAProxy, and the time of a move",
     instructions: "instructions per request, compared with the recorded counts",
     beside_version: "throughput of one build or setting, relative to another",
     overload: "recovery and goodput under overload",

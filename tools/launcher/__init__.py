@@ -3,7 +3,7 @@
 It needs no installation. A script appends the directory `tools` to `sys.path`, and imports it.
 """
 
-from .clusters import Cluster, RaftCluster
+from .clusters import Cluster, Proxy, RaftCluster
 from .connection import Connection, encode
 from .launcher import Launcher, redis_command
 from .ports import ETCD_PORT, PEER_OFFSET, PORT, SENTINEL_OFFSET, SENTINEL_PORT, claim_port
@@ -20,6 +20,7 @@ __all__ = [
     "Connection",
     "Launcher",
     "Process",
+    "Proxy",
     "RaftCluster",
     "Server",
     "claim_port",

@@ -1,6 +1,8 @@
 """Finds the leaders of clusters: ours, Redis with Sentinel, and etcd."""
 
 import json
+import re
+import urllib.request
 from dataclasses import dataclass
 
 from .connection import Connection
@@ -61,6 +63,38 @@ class RaftCluster(Cluster):
             return node
 
         return until(has_taken_over)
+
+
+@dataclass
+class Proxy:
+    """A running `raft proxy`."""
+
+    server: Server
+    http_port: int
+    cluster: Cluster
+
+    @property
+    def address(self) -> str:
+        return self.server.address
+
+    def page(self, path: str) -> str:
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://{self.server.host}:{self.http_port}/{path}") as response:
+            return str(response.read().decode())
+
+    def metric(self, name: str) -> int:
+        return int(re.findall(rf"(?m)^raft_proxy_{re.escape(name)} (\d+)", self.page("metrics"))[0])
+
+    def node_in_use(self) -> Server:
+        """Waits until the proxy knows that all nodes are ready, and returns the one that it uses."""
+
+        def having(name: str) -> list[Server]:
+            return [
+                it for it in self.cluster.nodes if self.metric(f'{name}{{address="{it.address}"}}')
+            ]
+
+        until(lambda: having("node_ready") == self.cluster.nodes, interval=0.05)
+        return having("node_in_use")[0]
 
 
 class SentinelCluster(Cluster):

@@ -9,7 +9,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from .clusters import EtcdCluster, RaftCluster, SentinelCluster
+from .clusters import Cluster, EtcdCluster, Proxy, RaftCluster, SentinelCluster
 from .network import Network
 from .ports import ETCD_PORT, LOCALHOST, PEER_OFFSET, PORT, SENTINEL_PORT, claim_port
 from .processes import Process, Server, Variables, output
@@ -80,7 +80,8 @@ class Launcher(contextlib.ExitStack):
 
     def add(self, server: Server, *commands: Sequence[object]) -> Server:
         """Gives a server its commands, a working directory and a log."""
-        prefix = self.network.prefix(server.host) if self.network else ()
+        network = self.network if server.host != LOCALHOST else None
+        prefix = network.prefix(server.host) if network else ()
         server.commands = [[*prefix, *command] for command in commands]
         server.directory = Path(tempfile.mkdtemp(dir=self.directory))
         server.log_file = server.directory / "log"
@@ -153,6 +154,14 @@ class Launcher(contextlib.ExitStack):
                 }
                 node.client_variables = {"RAFT_CACERT": ca}
         return cluster
+
+    def proxy(self, cluster: Cluster) -> Proxy:
+        """Starts `raft proxy` on localhost, and waits until it is ready."""
+        proxy = Proxy(Server("proxy", self.port()), self.port(), cluster)
+        flags = ["--listen", proxy.address, "--http", f"{LOCALHOST}:{proxy.http_port}"]
+        self.add(proxy.server, [self.raft, "proxy", "--at", cluster.addresses, *flags]).start()
+        until(lambda: proxy.page("readyz"))
+        return proxy
 
     def redis(
         self,

@@ -55,6 +55,7 @@ class RoutedNetwork(Network):
     """Each host is a network namespace. The caller's namespace routes between them, and holds the clients."""
 
     hosts: tuple[str, ...] = ("10.0.1.2", "10.0.2.2", "10.0.3.2")
+    ROUTED = "10.0.0.0/16"
 
     def __init__(self) -> None:
         # `ip netns` writes there.
@@ -89,3 +90,11 @@ class RoutedNetwork(Network):
         ip(*(f"rule add {rule}" for rule in rules))
         yield
         ip(*(f"rule del {rule}" for rule in rules))
+
+    @contextlib.contextmanager
+    def silenced(self, host: str) -> Iterator[None]:
+        """Drops all packets from this host without an error to anyone, as after a loss of power."""
+        rule = f"to {self.ROUTED} blackhole"
+        ip(f"rule add {rule}", prefix=self.prefix(host))
+        yield
+        ip(f"rule del {rule}", prefix=self.prefix(host))

@@ -165,6 +165,14 @@ class Server:
         yield
         self.start()
 
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        for process in self.processes:
+            process.popen.send_signal(signal.SIGSTOP)
+        yield
+        for process in self.processes:
+            process.popen.send_signal(signal.SIGCONT)
+
     def connect(self, timeout: float | None = None) -> Connection:
         return Connection(self.port, self.host, timeout)
 

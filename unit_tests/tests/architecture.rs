@@ -250,6 +250,7 @@ fn the_redis_server_has_layers() {
     let layers = [
         "prefetch",
         "protocol",
+        "proxy_protocol",
         "alternative_commands",
         "server",
         "backend",
@@ -288,6 +289,7 @@ fn the_store_has_layers_and_no_cycle() {
         "link",
         "staged_requests",
         "backlog",
+        "lanes",
         "events",
         "keyspace",
         "commands",

@@ -10,26 +10,28 @@ use super::encryption::{self, succeeds};
 use super::full_ports::PASSWORD;
 use crate::common::{Ports, Process, raft};
 
-/// Returns the manual's recipe with its addition for TLS.
-fn recipe() -> String {
+/// Returns the manual's recipe, and its addition for TLS.
+fn recipe() -> (String, String) {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/clients.md");
     let page = fs::read_to_string(page).unwrap();
     let mut blocks =
         page.split("```haproxy\n").skip(1).map(|rest| rest.split("```").next().unwrap());
-    let (base, addition) = (blocks.next().unwrap(), blocks.next().unwrap());
-    base.replacen("    server ", &format!("{addition}    server "), 1)
+    (blocks.next().unwrap().to_owned(), blocks.next().unwrap().to_owned())
 }
 
 #[test]
 #[ignore = "needs haproxy"]
 fn clients_outlast_a_node_behind_haproxy_with_tls() {
-    let (authority, ports) = (CertificateAuthority::default(), Ports::claim(2).unwrap());
+    let (authority, ports) = (CertificateAuthority::default(), Ports::claim(5).unwrap());
     let mut cluster = encryption::bootstrap(3, &authority);
-    let mut recipe = recipe().replace("PASSWORD", PASSWORD.1);
-    recipe = recipe.replace("/etc/raft/ca.crt", authority.file().to_str().unwrap());
+    let (mut recipe, addition) = recipe();
+    let addition = addition.replace("/etc/raft/ca.crt", authority.file().to_str().unwrap());
     for (node, host) in [(1, "a"), (2, "b"), (3, "c")] {
         cluster.set(node, PASSWORD.0, PASSWORD.1);
-        recipe = recipe.replace(&format!("{host}.example:7001"), &cluster.address(node));
+        let http = ports.address(node as u16 + 1);
+        cluster.set(node, "RAFT_HTTP_LISTEN", http.to_string());
+        let server = format!("{} port {}", cluster.address(node), http.port());
+        recipe = recipe.replace(&format!("{host}.example:7001"), &server);
     }
     cluster.start_all();
     let [passing, encrypting] = [0, 1].map(|place| ports.address(place).to_string());
@@ -45,7 +47,8 @@ fn clients_outlast_a_node_behind_haproxy_with_tls() {
             .env("RAFT_PASSWORD", PASSWORD.1),
     );
 
-    let second = recipe.replace("listen raft", "listen encrypting").replace("check-ssl", "ssl");
+    let second = recipe.replace("listen raft", "listen encrypting");
+    let second = second.replacen("    server ", &format!("{addition}    server "), 1);
     let both =
         recipe.replace("127.0.0.1:6379", &passing) + &second.replace("127.0.0.1:6379", &encrypting);
     let file = cluster.directory().join("haproxy.cfg");

@@ -17,8 +17,9 @@ pub(super) const PHASE: Duration = Duration::from_secs(30);
 
 type Constructor = fn() -> Profile;
 
-const PROFILES: [(&str, Constructor); 6] = [
+const PROFILES: [(&str, Constructor); 7] = [
     ("random", random),
+    ("proxy", proxy),
     ("soak", soak),
     ("mixed", mixed),
     ("counts", counts),
@@ -33,6 +34,8 @@ pub struct Profile {
     pub nodes: u16,
     /// Whether the last node is a witness.
     pub has_witness: bool,
+    /// Whether the clients of the history go through `raft proxy`.
+    pub has_proxy: bool,
     /// Settings of all nodes. Workloads add those that they need.
     pub settings: &'static [(&'static str, &'static str)],
     /// The password of clients. The whole process logs in with it from the start of the run.
@@ -134,6 +137,7 @@ fn base(workloads: &[Kind], faults: &[Fault], length: Length) -> Profile {
     Profile {
         nodes: 3,
         has_witness: false,
+        has_proxy: false,
         settings: &[],
         password: None,
         lease: Duration::ZERO,
@@ -155,6 +159,10 @@ fn random() -> Profile {
         lease: Duration::from_millis(25),
         ..base(&[Kind::History, Kind::Availability], &[Fault::Random], minutes(3))
     }
+}
+
+fn proxy() -> Profile {
+    Profile { has_proxy: true, ..random() }
 }
 
 /// Nothing that these workloads keep grows with the duration.

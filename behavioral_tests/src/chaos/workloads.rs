@@ -90,7 +90,7 @@ impl Kind {
     pub(super) fn start(self, run: &mut Run) -> Result<Option<Box<dyn Workload>>> {
         Ok(Some(match self {
             Kind::Growth => Box::new(growth::start(run)),
-            Kind::History => Box::new(history::start(run)),
+            Kind::History => Box::new(history::start(run)?),
             Kind::Availability => Box::new(availability::Check::default()),
             Kind::Counts => Box::new(counts::start(run, false)),
             Kind::Sessions => Box::new(counts::start(run, true)),

@@ -1,4 +1,4 @@
-//! A client that keeps appending to a list, at every host in turn.
+//! A client that keeps appending to a list, in turn through its proxy and at the next host.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
@@ -30,6 +30,11 @@ pub struct Login {
 }
 
 impl Login {
+    /// Returns the login for the proxy, which encrypts for its clients.
+    pub fn without_tls(&self) -> Login {
+        Login { tls: None, ..*self }
+    }
+
     /// Connects without logging in.
     pub fn connect(&self, address: &str) -> Result<Client> {
         let client = Client::open_with(address, REPLY_TIMEOUT, |_, socket| match &self.tls {
@@ -75,6 +80,7 @@ pub struct Application(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     addresses: Vec<String>,
+    proxy: Option<String>,
     ledger: Ledger,
     is_running: bool,
     is_writing: bool,
@@ -99,6 +105,10 @@ impl Application {
 
     pub fn set_addresses(&self, addresses: Vec<String>) {
         self.state().addresses = addresses;
+    }
+
+    pub fn set_proxy(&self, address: String) {
+        self.state().proxy = Some(address);
     }
 
     pub fn start(&self) {
@@ -154,20 +164,24 @@ fn write_until_dropped(shared: &Weak<Mutex<State>>, login: &Login) {
     for number in 1.. {
         thread::sleep(PACE);
         let Some(shared) = shared.upgrade() else { return };
-        let addresses = {
+        let (addresses, proxy) = {
             let mut state = lock(&shared);
             state.is_writing = state.is_running && !state.addresses.is_empty();
             if !state.is_writing {
                 continue;
             }
-            state.addresses.clone()
+            (state.addresses.clone(), state.proxy.clone())
         };
-        let is_listed = |client: &Client| addresses.iter().any(|it| it == client.address());
+        let is_listed =
+            |client: &Client| addresses.iter().chain(&proxy).any(|it| it == client.address());
         let kept =
             connection.take().filter(|it| is_listed(it) && number % WRITES_PER_CONNECTION > 0);
         let client = kept.or_else(|| {
             turn += 1;
-            login.open(&addresses[turn % addresses.len()]).ok()
+            match proxy.as_ref().filter(|_| turn % 2 == 0) {
+                Some(proxy) => login.without_tls().open(proxy).ok(),
+                None => login.open(&addresses[turn / 2 % addresses.len()]).ok(),
+            }
         });
         connection = client.and_then(|client| write(client, number, &shared));
         lock(&shared).is_writing = false;

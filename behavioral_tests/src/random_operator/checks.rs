@@ -205,6 +205,7 @@ impl Deployment<'_> {
     pub fn settle(&mut self) -> Result<()> {
         self.await_health()?;
         self.await_writes("the cluster refuses writes")?;
+        self.check_proxy()?;
         for host in self.members_where(|host| host.is_up() && host.has_data()) {
             self.check_data(host)?;
             self.check_protection(host)?;

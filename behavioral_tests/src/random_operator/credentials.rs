@@ -1,7 +1,7 @@
 //! The secrets, the password and the certificates of a deployment.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
 use config::tls::Tls;
@@ -88,10 +88,15 @@ impl Credentials {
         replace(&host.join(TRUSTED), &files.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
+    /// Returns the file with the CAs that a client with this directory trusts, if the cluster uses TLS.
+    pub fn authority(&self, directory: &Path) -> Option<PathBuf> {
+        self.authorities.as_ref().map(|_| directory.join(TRUSTED))
+    }
+
     /// Returns the login of a client that keeps its trusted CAs in this directory.
     pub fn login(&self, directory: &Path, trusts_both: bool) -> Result<Login> {
         self.trust(directory, trusts_both)?;
-        let authority = self.authorities.as_ref().map(|_| directory.join(TRUSTED));
+        let authority = self.authority(directory);
         let tls = Connector::of_node(&Tls { authority, ..Tls::default() });
         Ok(Login { tls: tls.map_err(|why| anyhow!(why))?, is_user: self.password.is_some() })
     }

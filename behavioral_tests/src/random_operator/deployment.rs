@@ -21,6 +21,7 @@ use testbed::ports::Ports;
 use super::Setup;
 use super::application::{Application, Login, USER};
 use super::credentials::Credentials;
+use super::proxy::Proxy;
 use super::shape::{Layout, Shape};
 use super::steps::{Archiver, Backup};
 
@@ -98,6 +99,7 @@ pub struct Deployment<'a> {
     pub credentials: Credentials,
     pub login: Login,
     pub application: Application,
+    pub proxy: Option<Proxy>,
     /// The ID of the cluster that must serve.
     pub cluster: String,
     /// Whether the cluster's level is below the highest that one of its nodes supports.
@@ -131,6 +133,7 @@ impl<'a> Deployment<'a> {
             pace: Duration::ZERO,
             credentials,
             application: Application::new(login.clone()),
+            proxy: None,
             login,
             cluster: String::new(),
             has_old_level: false,

@@ -5,7 +5,7 @@
 //! - `shape`: the cluster that a run begins with; `steps`: the procedures and faults;
 //! - `deployment`: the hosts, and what the operator knows of them; their `settings` and `credentials`;
 //! - `commands`: subcommands, each with only its host's settings; `status`: what one of them prints;
-//! - `application` and its `ledger`: the writes; `checks`: what must hold after each step;
+//! - `application`, its `proxy` and its `ledger`: the writes; `checks`: what must hold after each step;
 //! - [`search`]: many runs at once, and the shortening of one that fails.
 //!
 //! A step's choices depend only on its number and on the earlier steps, never on who leads or on
@@ -17,6 +17,7 @@ mod commands;
 mod credentials;
 mod deployment;
 mod ledger;
+mod proxy;
 pub mod search;
 mod settings;
 mod shape;

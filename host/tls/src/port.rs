@@ -20,6 +20,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 
 use crate::credentials::Credentials;
 use crate::secret::{self, Proof};
+use crate::stream::{Connector, explain_handshake};
 use crate::succession::{self, Notices};
 use crate::{explain, name_of, refusal};
 
@@ -191,6 +192,15 @@ impl Encryption for Port {
             }
             Ok(socket)
         })
+    }
+}
+
+impl Connector {
+    /// Like [`connect_to`](Connector::connect_to), within a runtime. Never proves the secret.
+    pub async fn connect_as_client(&self, address: &str, stream: TcpStream) -> io::Result<Socket> {
+        let Some(certified) = &self.certified else { return Ok(stream.into()) };
+        let begun = begin(certified.to(address), None, stream.into(), Layer::Certificates);
+        begun.await.map_err(explain_handshake)
     }
 }
 

@@ -117,10 +117,7 @@ impl Connector {
     pub fn connect_to(&self, address: &str, socket: TcpStream) -> io::Result<Stream> {
         let mut stream = Stream::from(socket);
         if let Some(certified) = &self.certified {
-            stream = stream.encrypt(certified.to(address)).map_err(|error| match error.kind() {
-                io::ErrorKind::UnexpectedEof => io::Error::other(NO_TLS),
-                _ => explain(error),
-            })?;
+            stream = stream.encrypt(certified.to(address)).map_err(explain_handshake)?;
         }
         if let Some(settings) = &self.secret {
             stream = stream.encrypt(Arc::clone(settings)).map_err(secret::explain)?;
@@ -141,6 +138,13 @@ impl Foreign {
         let name = host(address)
             .ok_or_else(|| refusal("this host name is not valid for a certificate"))?;
         Stream::from(socket).encrypt_for(name, Arc::clone(&self.0)).map_err(explain)
+    }
+}
+
+pub(crate) fn explain_handshake(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof => io::Error::other(NO_TLS),
+        _ => explain(error),
     }
 }
 

@@ -44,6 +44,11 @@ pub trait Backend: 'static {
     /// Returns the node's status at this moment.
     fn status(&self) -> Status;
 
+    /// Returns whether the cluster can rely on the node, as its readiness probe would say.
+    fn is_ready(&self) -> bool {
+        true
+    }
+
     /// Returns the latency histograms of the stages that requests pass through.
     fn stages(&self) -> StageDurations {
         StageDurations::default()

@@ -5,4 +5,5 @@ pub mod hub_driver;
 pub mod maintenance;
 pub mod memory_limit;
 pub mod parameter_sync;
+pub mod pulses;
 pub mod user_sync;

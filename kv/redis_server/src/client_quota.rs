@@ -90,7 +90,7 @@ impl RedisServer {
 
     /// Returns a permit for one more client, or `None` if the maximum is reached.
     pub(crate) fn admit(self: &Rc<Self>) -> Option<ClientPermit> {
-        if self.connected.get() >= self.max_clients().min(self.memory.pressure.max_clients()) {
+        if !self.has_room_for_client() {
             self.statistics.borrow_mut().rejected_connections += 1;
             return None;
         }

@@ -22,6 +22,7 @@ mod outage;
 mod output;
 mod pauses;
 mod pipeline;
+pub mod proxied;
 mod reading;
 mod replica;
 mod reply_assembly;
@@ -65,6 +66,7 @@ use interruptions::Resume;
 use outage::Outage;
 use output::Output;
 use pipeline::Pipeline;
+use proxied::Stay;
 use resends::Resends;
 use size_limit::SizeLimit;
 use submission::Submission;
@@ -96,6 +98,8 @@ pub struct Connection<B> {
     outage: Outage,
     resends: Resends,
     hub_accounting: HubAccounting,
+    /// Set if the client comes through a proxy.
+    stay: Option<Box<Stay>>,
 }
 
 /// A guard that adds an amount to a server-wide counter, and subtracts it again when dropped. This
@@ -119,6 +123,7 @@ impl<B> Drop for Connection<B> {
     fn drop(&mut self) {
         let watches = self.client_session.client.snapshot.get().watched_keys > 0;
         self.permit.server.watching_clients.update(|count| count - usize::from(watches));
+        self.report_kill();
     }
 }
 
@@ -149,6 +154,7 @@ impl<B: Backend> Connection<B> {
             outage: Outage::default(),
             resends: Resends::default(),
             hub_accounting: HubAccounting::default(),
+            stay: None,
         }
     }
 
@@ -160,7 +166,6 @@ impl<B: Backend> Connection<B> {
     /// request does not await are boxed.
     pub async fn serve(&mut self) -> io::Result<()> {
         self.requests.admission.is_reserved = self.permit.is_reserved();
-        self.client_session.login.on_connected(&self.stream);
         if let Some(error) = self.client_session.login.refusal() {
             return self.refuse_with_error_and_close(error).await;
         }
@@ -212,6 +217,9 @@ impl<B: Backend> Connection<B> {
                 self.compose_replies(outcome.as_ref(), &NOTHING_FETCHED);
             } else {
                 Box::pin(self.fetch_and_compose(outcome.as_ref())).await?;
+            }
+            if self.stay.is_some() {
+                self.checkpoint()?;
             }
             let was_executed = matches!(outcome, None | Some(Outcome::Done { .. }));
             self.resends.end_batch(self.has_further_input());
@@ -331,7 +339,11 @@ impl<B: Backend> Connection<B> {
     /// replica from here on. Otherwise closes the connection gracefully.
     async fn close_or_serve_redis_replica(&mut self) -> io::Result<()> {
         if let Some(handshake) = self.client_session.handshake.take_if(|it| it.command.is_some()) {
-            return Box::pin(self.serve_replica(handshake)).await;
+            if self.stay.is_none() {
+                return Box::pin(self.serve_replica(handshake)).await;
+            }
+            let error = b"-ERR raft proxy does not carry replication; connect to a node\r\n";
+            return self.refuse_with_error_and_close(error).await;
         }
         self.linger().await
     }

@@ -27,6 +27,8 @@ pub struct ConnectionState {
     pub client: Rc<Client>,
     /// The client's login.
     pub login: Rc<Login>,
+    /// The user name and the password of that login, if a proxy may have to repeat it.
+    pub credentials: Option<Box<[Vec<u8>; 2]>>,
     /// Which replies the client wants.
     pub reply_mode: ReplyMode,
     /// Version of RESP that the client uses.
@@ -89,6 +91,8 @@ pub struct NodeAccess<'a> {
     pub status: &'a dyn Fn() -> Status,
     /// The address of this host at which the client has connected.
     pub local_ip: Option<IpAddr>,
+    /// Whether the client comes through a proxy.
+    pub is_proxied: bool,
     /// Information that was fetched for the batch.
     pub fetched: &'a Fetched,
     /// Time from the batch's arrival to its outcome.
@@ -116,6 +120,7 @@ impl ConnectionState {
         ConnectionState {
             login: Rc::clone(&client.login),
             client,
+            credentials: None,
             reply_mode: ReplyMode::On,
             protocol: Protocol::Resp2,
             max_staleness: None,

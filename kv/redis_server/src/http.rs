@@ -10,7 +10,6 @@ use std::sync::Arc;
 use admin::Admin;
 use admin::server::http::{self, Monitored};
 use admin::server::metrics::count_leaders;
-use messages::health::RefusedClients;
 use servers::group::status::Leadership;
 use servers::net::listen::Listeners;
 use tokio::sync::watch;
@@ -70,13 +69,6 @@ impl<B: Backend> Monitored for Http<B> {
     }
 
     fn why_not_ready(&self) -> Option<String> {
-        // Settings that merely differ from the cluster's leave a node ready, because a rolling
-        // restart that changes them would wait for it forever.
-        let access_control = &self.server.access_control;
-        let is_closed = access_control.refused_clients() == RefusedClients::All
-            || !(access_control.is_settled.get() || access_control.is_witness);
-        let warning = || access_control.warning.borrow().clone();
-        let why = || warning().unwrap_or_else(|| "the access policy is not known yet".to_owned());
-        self.admin.why_not_ready().or_else(|| is_closed.then(why))
+        self.admin.why_not_ready().or_else(|| self.server.why_closed())
     }
 }

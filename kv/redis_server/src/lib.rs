@@ -5,6 +5,7 @@
 //! A module imports only those listed before it:
 //!
 //! - `prefetch`: CPU cache hints; `protocol`: RESP versions and protocol errors;
+//! - [`proxy_protocol`]: the frames between `raft proxy` and a node;
 //! - `server`: the state that all connections share; `client_quota`: the limits on clients;
 //! - [`replies`]: encodes the store's replies; `backend`: the interface to the node;
 //! - `background`: the background tasks;
@@ -33,6 +34,7 @@ mod listener;
 pub mod parser;
 mod prefetch;
 mod protocol;
+pub mod proxy_protocol;
 pub mod replies;
 mod route_target;
 pub mod sentinel;
@@ -41,6 +43,7 @@ mod session_request;
 
 use std::collections::BTreeSet;
 
+use store::categories::ADMIN;
 use store::commands::Keys;
 
 pub use crate::background::memory_limit::keep_memory_limit;
@@ -50,6 +53,7 @@ pub use commands::runnable as runnable_commands;
 use commands::{Kind, SessionCommand};
 pub use listener::on_memory_sample;
 pub use listener::serve;
+use route_target::RouteTarget;
 pub use server::RedisServer;
 pub use server::access::{Access, hash_password};
 pub use server::memory_pressure::MemorySample;
@@ -73,5 +77,17 @@ pub fn changes_no_key(name: &[u8]) -> bool {
         Some(command) => !command.is_write() || command.keys.places == Keys::None,
         None => commands::find(name)
             .is_some_and(|command| !matches!(command.kind, Kind::Session(SessionCommand::Do))),
+    }
+}
+
+/// Returns whether a request, encoded as in the log, may change more than its own connection.
+pub fn may_have_effect(request: &[u8]) -> bool {
+    match route_target::classify(request) {
+        RouteTarget::Store(row) => row.is_write(),
+        RouteTarget::Server(command) => {
+            matches!(command.kind, Kind::Exec) || command.categories.intersects(ADMIN)
+        }
+        RouteTarget::Invalid => false,
+        _ => true,
     }
 }

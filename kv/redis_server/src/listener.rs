@@ -3,12 +3,16 @@
 use std::rc::Rc;
 
 use servers::net::listen::Listeners;
+use servers::net::socket::Socket;
 use tokio::net::TcpStream;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::backend::Backend;
+use crate::background::pulses::{self, Watcher};
 use crate::background::{hub_driver, maintenance, parameter_sync, user_sync};
 use crate::client_quota::ClientPermit;
+use crate::connection::proxied::{self, Greeting};
 use crate::connection::{Connection, buffer_pool};
 use crate::prefetch::Prefetching;
 use crate::server::client_list::Client;
@@ -18,7 +22,7 @@ use crate::server::{ACCEPT_RETRY_DELAY, RedisServer, reserved_connections};
 
 /// Accepts client connections until the server stops, and spawns a task for each. Also spawns the
 /// server's background tasks: the initial fetch of ACL users, closing idle clients, sampling rates,
-/// background saves, and the hub that serves pub/sub and blocking commands.
+/// background saves, the pulses for proxies, and the hub that serves pub/sub and blocking commands.
 ///
 /// Must run in a context that allows `tokio::task::spawn_local`.
 pub async fn serve<B: Backend>(
@@ -29,6 +33,7 @@ pub async fn serve<B: Backend>(
     let mut listeners = listeners.into();
     let mut has_logged_error = false;
     let (task_server, task_backend) = (Rc::clone(&server), Rc::clone(&backend));
+    let (watchers, new_watchers) = mpsc::unbounded_channel();
     tokio::task::spawn_local(async move {
         let chores = async {
             tokio::join!(
@@ -38,6 +43,7 @@ pub async fn serve<B: Backend>(
                 maintenance::sample_rates(&task_server),
                 maintenance::log_script_flushes(&task_server, &*task_backend),
                 maintenance::run_background_saves(&task_server, &*task_backend),
+                pulses::send_pulses(&task_server, &*task_backend, new_watchers),
             )
         };
         tokio::select! {
@@ -52,7 +58,7 @@ pub async fn serve<B: Backend>(
             () = server.stopped() => return,
         };
         match accepted {
-            Ok(stream) => spawn_client_task(stream, &server, &backend),
+            Ok(stream) => spawn_client_task(stream, &server, &backend, watchers.clone()),
             Err(error) => {
                 if !has_logged_error {
                     log::warn!("cannot accept clients, retrying: {error}");
@@ -89,7 +95,12 @@ pub fn on_memory_sample(server: &RedisServer, measured: MemorySample) {
 /// Beyond `max_clients`, a connection may still get one of a few slots that are reserved for
 /// cluster members and operators. It must then send its first byte promptly, and is closed after
 /// `reserved_connections::LIFETIME`. If no slot is free, the connection is rejected.
-fn spawn_client_task<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc<B>) {
+fn spawn_client_task<B: Backend>(
+    stream: TcpStream,
+    server: &Rc<RedisServer>,
+    backend: &Rc<B>,
+    watchers: mpsc::UnboundedSender<Watcher>,
+) {
     // All replies of a batch are written together, so Nagle's algorithm could only delay them.
     let _ = stream.set_nodelay(true);
     let Some(permit) = server.admit().or_else(|| server.admit_to_reserved_slot()) else {
@@ -104,7 +115,7 @@ fn spawn_client_task<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, ba
                 Ok(_) => {
                     _ = timeout(
                         reserved_connections::LIFETIME,
-                        serve_client(stream, permit, client, backend),
+                        serve_client(stream, permit, client, backend, watchers),
                     )
                     .await
                 }
@@ -113,7 +124,7 @@ fn spawn_client_task<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, ba
         })
     } else {
         tokio::task::spawn_local(Prefetching {
-            future: serve_client(stream, permit, client, backend),
+            future: serve_client(stream, permit, client, backend, watchers),
         })
     };
     server.clients.add(list_entry, task.abort_handle());
@@ -126,11 +137,45 @@ async fn serve_client<B: Backend>(
     permit: ClientPermit,
     client: Rc<Client>,
     backend: Rc<B>,
+    watchers: mpsc::UnboundedSender<Watcher>,
 ) {
-    if let Some(socket) = permit.server.set_up_encryption(stream).await {
-        client.tls.set(Tls::of(&socket));
-        // A socket error affects only this client, whose connection is closed anyway.
-        let _ = Connection::new(socket, permit, client, backend).serve().await;
+    let Some(mut socket) = permit.server.set_up_encryption(stream).await else { return };
+    client.tls.set(Tls::of(&socket));
+    client.login.on_connected(&socket);
+    // A refused client gets its error without having to speak first.
+    if client.login.refusal().is_none() {
+        match Box::pin(proxied::read_greeting(&mut socket, &permit)).await {
+            Ok(None) => {}
+            Ok(Some(greeting)) => {
+                let connection = (socket, permit, client, backend);
+                return Box::pin(serve_proxy(greeting, connection, &watchers)).await;
+            }
+            Err(_) => return,
+        }
+    }
+    // A socket error affects only this client, whose connection is closed anyway.
+    let _ = Connection::new(socket, permit, client, backend).serve().await;
+}
+
+async fn serve_proxy<B: Backend>(
+    greeting: Greeting,
+    (mut socket, permit, client, backend): (Socket, ClientPermit, Rc<Client>, Rc<B>),
+    watchers: &mpsc::UnboundedSender<Watcher>,
+) {
+    match greeting {
+        _ if permit.is_reserved() => {
+            _ = socket.write_short(reserved_connections::MAX_CLIENTS_ERROR)
+        }
+        Greeting::Open(number, open) => {
+            _ = Connection::new(socket, permit, client, backend).serve_proxied(number, *open).await;
+        }
+        Greeting::Watch => {
+            // It is no client, but its socket still takes one of their slots.
+            permit.server.clients.remove(permit.id);
+            let (_on_close, closed) = oneshot::channel();
+            drop(watchers.send(Watcher { socket, _on_close }));
+            _ = closed.await;
+        }
     }
 }
 

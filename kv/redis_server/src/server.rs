@@ -316,6 +316,16 @@ impl RedisServer {
         self.access_control.refused_clients()
     }
 
+    /// Returns why this node admits no clients. Settings that merely differ from the cluster's do not
+    /// count, because a rolling restart that changes them would wait for the node forever.
+    pub(crate) fn why_closed(&self) -> Option<String> {
+        let access_control = &self.access_control;
+        let is_closed = access_control.refused_clients() == RefusedClients::All
+            || !(access_control.is_settled.get() || access_control.is_witness);
+        let warning = || access_control.warning.borrow().clone();
+        is_closed.then(|| warning().unwrap_or_else(|| "the access policy is not known yet".into()))
+    }
+
     pub(crate) fn data_voters(&self, status: &Status) -> BTreeSet<NodeId> {
         let voters = status.membership.all().filter(|node| status.membership.is_voter(*node));
         voters.filter(|node| self.kind_of(*node).holds_data()).collect()
@@ -376,6 +386,10 @@ impl RedisServer {
     /// Returns the number of open connections.
     pub fn connected_clients(&self) -> usize {
         self.connected.get()
+    }
+
+    pub(crate) fn has_room_for_client(&self) -> bool {
+        self.connected.get() < self.max_clients().min(self.memory.pressure.max_clients())
     }
 
     /// Returns the number of connections that wait for the outcome of a batch.

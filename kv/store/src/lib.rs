@@ -7,9 +7,9 @@
 //! 1. `protocol`: requests, replies and errors as bytes;
 //! 2. `memory`: the hash table, the tree and the other structures that hold data;
 //! 3. `types`: what a key can hold, and the forms of each type in snapshots and in `DUMP`;
-//! 4. [`users`], `scripts`, `capacity`, `parameters`, `subscriptions`, `feed`, `link` and
-//!    `staged_requests`: the replicated state besides the keys; `events`: what the store tells its
-//!    node;
+//! 4. [`users`], `scripts`, `capacity`, `parameters`, `subscriptions`, `feed`, `link`,
+//!    `staged_requests`, `backlog` and `lanes`: the replicated state besides the keys; `events`: what
+//!    the store tells its node;
 //! 5. `keyspace`: the [`Store`], and the ways to read and change its keys;
 //! 6. [`commands`]: a row and a handler for each command;
 //! 7. `state_machine`: entries, queries and snapshots;
@@ -22,6 +22,7 @@ pub mod events;
 mod feed;
 pub mod internals;
 mod keyspace;
+mod lanes;
 pub mod link;
 mod memory;
 pub mod parameters;
@@ -42,8 +43,8 @@ pub use protocol::limits::{MAX_REQUEST, MAX_UNSTAGED};
 pub use protocol::{arguments, categories, glob, reply, scope};
 pub use state_machine::{REVISION, dump, transactions};
 pub use state_machine::{
-    access_commands, blocking_queries, event_commands, export, memory_commands, parameter_commands,
-    rdb_loading, snapshot_scan, staging, subscriber_counts,
+    access_commands, blocking_queries, event_commands, export, lane_commands, memory_commands,
+    parameter_commands, rdb_loading, snapshot_scan, staging, subscriber_counts,
 };
 
 /// The numbered databases.

@@ -7,6 +7,7 @@ mod digests;
 pub mod dump;
 pub mod event_commands;
 pub mod export;
+pub mod lane_commands;
 pub mod memory_commands;
 pub mod parameter_commands;
 mod prefetch;
@@ -54,36 +55,14 @@ impl StateMachine for Store {
         self.begin_request(at);
         let staged = staging::take(self, command);
         let command = staged.as_deref().unwrap_or(command);
-        let Some((scope, request)) = self.decode(command, reply) else { return };
-        self.request.scope = scope;
-        if let Some(within) = event_commands::begin_trace(self, scope, &request) {
-            return self.apply_traced(at, within, reply);
+        let run = |store: &mut Store, reply: &mut Vec<u8>| {
+            store.apply_request(at, command, staged.is_some(), reply)
+        };
+        if lane_commands::has_lane(self, command) {
+            lane_commands::apply(self, (at.index, command), reply, run);
+        } else {
+            run(self, reply);
         }
-        self.request.random_counters = RandomCounters::default();
-        owner::put(scope, &self.state.users, reply);
-        self.begin_notifications(self.state.revision);
-        let request = self.unwrap_signed(request);
-        // A staged request could not be submitted again, and only a few fit into the memory.
-        if self.request.is_behind_backlog && staged.is_none() {
-            self.request.is_overloaded |= command_kinds::may_be_slow(self.view(), &request);
-        }
-        self.run_metered(command.len(), reply, |store, reply| match Transaction::of(&request) {
-            Some(transaction) => {
-                store.request.allowance.is_in_transaction = true;
-                let begun = store.stopwatch().restart();
-                transaction.apply(store, reply);
-                store.stopwatch().after_transaction(begun, store.meter().steps());
-                store.request.allowance.is_in_transaction = false;
-            }
-            None => store.execute(request, reply),
-        });
-        if self.request.flushed != 0 {
-            self.record_script_flushes(at, command);
-        }
-        self.end_notifications();
-        self.end_effects();
-        self.request.scope = Scope::default();
-        self.serve_readers(|query, reply| self.view().answer(query, true, reply));
     }
 
     fn raise_level(&mut self, level: Level) {
@@ -105,6 +84,7 @@ impl StateMachine for Store {
         self.begin_entry(at);
         self.agree_on_hasher(at);
         self.state.staged.expire(at.time);
+        self.state.lanes.expire(at.time);
         self.begin_notifications(at.revision());
         self.record_memory_baseline();
         self.remove_expired_keys(if self.is_metered() {
@@ -130,7 +110,8 @@ impl StateMachine for Store {
     fn next_due(&self) -> Option<LogTime> {
         let of_keys =
             if self.must_evict() { Some(self.state.now.time) } else { self.next_expiry() };
-        of_keys.into_iter().chain(self.state.staged.first_deadline()).min()
+        let others = [self.state.staged.first_deadline(), self.state.lanes.first_deadline()];
+        others.into_iter().flatten().chain(of_keys).min()
     }
 
     fn is_due(&self, query: &[u8], now: LogTime) -> bool {
@@ -245,10 +226,49 @@ impl Hosting for Store {
 }
 
 impl Store {
+    fn apply_request(
+        &mut self,
+        at: Applied,
+        command: &[u8],
+        was_staged: bool,
+        reply: &mut Vec<u8>,
+    ) {
+        let Some((scope, request)) = self.decode(command, reply) else { return };
+        self.request.scope = scope;
+        if let Some(within) = event_commands::begin_trace(self, scope, &request) {
+            return self.apply_traced(at, within, reply);
+        }
+        self.request.random_counters = RandomCounters::default();
+        owner::put(scope, &self.state.users, reply);
+        self.begin_notifications(self.state.revision);
+        let request = self.unwrap_signed(request);
+        // A staged request could not be submitted again, and only a few fit into the memory.
+        if self.request.is_behind_backlog && !was_staged {
+            self.request.is_overloaded |= command_kinds::may_be_slow(self.view(), &request);
+        }
+        self.run_metered(command.len(), reply, |store, reply| match Transaction::of(&request) {
+            Some(transaction) => {
+                store.request.allowance.is_in_transaction = true;
+                let begun = store.stopwatch().restart();
+                transaction.apply(store, reply);
+                store.stopwatch().after_transaction(begun, store.meter().steps());
+                store.request.allowance.is_in_transaction = false;
+            }
+            None => store.execute(request, reply),
+        });
+        if self.request.flushed != 0 {
+            self.record_script_flushes(at, command);
+        }
+        self.end_notifications();
+        self.end_effects();
+        self.request.scope = Scope::default();
+        self.serve_readers(|query, reply| self.view().answer(query, true, reply));
+    }
+
     #[cold]
     fn apply_traced(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
         let begin = reply.len();
-        self.apply(at, command, reply);
+        self.apply_request(at, command, false, reply);
         self.request.entry_meter.end_request(self.request.tracer.end(reply, begin));
     }
 

@@ -5,7 +5,7 @@ const HEADING: &str = "SUBCOMMANDS:\n";
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Try it", &["demo", "run"]),
     ("Run a node", &["serve", "check-config", "init"]),
-    ("Use the data", &["cli", "watch"]),
+    ("Use the data", &["proxy", "cli", "watch"]),
     ("Diagnose", &["status", "doctor", "clients", "web", "why-leader", "why-no-leader", "verify"]),
     ("Change the cluster", &["member", "transfer", "takeover", "upgrade", "set", "snapshot"]),
     ("Back up and recover", &["backup", "archive", "inspect", "restore", "import", "recover"]),

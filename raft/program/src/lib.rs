@@ -48,6 +48,7 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
             | Options::Bench(_)
             | Options::Init(_)
             | Options::Serve(_)
+            | Options::Proxy(_)
             | Options::CheckConfig(_)
             | Options::Inspect(_)
             | Options::Restore(options::Restore { supersede: true, config: Some(_), .. })
@@ -60,6 +61,7 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
         Options::Run(options) => commands::run::run(options),
         Options::Init(options) => commands::init::init(options),
         Options::Serve(options) => commands::serve::serve(options),
+        Options::Proxy(options) => commands::proxy::proxy(options),
         Options::Cli(options) => commands::cli::cli(options),
         Options::Watch(options) => commands::watch::watch(options),
         Options::CheckConfig(options) => commands::check_config::check_config(options),

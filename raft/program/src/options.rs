@@ -9,6 +9,7 @@ mod follow;
 mod import;
 mod inspect;
 mod member;
+mod proxy;
 mod recover;
 mod restore;
 mod switch;
@@ -36,6 +37,7 @@ pub use self::follow::Follow;
 pub use self::import::Import;
 pub use self::inspect::Inspect;
 pub use self::member::{Change, Member, MemberList, MemberMove};
+pub use self::proxy::Proxy;
 pub use self::recover::Recover;
 pub use self::restore::Restore;
 pub use self::switch::Switch;
@@ -54,6 +56,7 @@ pub enum Options {
     Run(Run),
     Init(Init),
     Serve(Serve),
+    Proxy(Proxy),
     Cli(Cli),
     Watch(Watch),
     CheckConfig(CheckConfig),
@@ -95,7 +98,7 @@ impl Options {
     /// Returns whether one of the packaged services runs this, so that its output is a log.
     pub fn is_service(&self) -> bool {
         match self {
-            Options::Serve(_) => true,
+            Options::Serve(_) | Options::Proxy(_) => true,
             Options::Archive(archive) => !archive.forget,
             Options::Follow(follow) => !follow.plan,
             Options::Backup(backup) => backup.to.is_some(),

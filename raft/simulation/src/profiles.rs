@@ -103,6 +103,8 @@ named! {
         SlowDisks = "slow-disks",
         /// Equal, healthy hosts get bursts of slow or large writes, from clients that give up and retry.
         Overload = "overload",
+        /// Nodes fail while the store's workload moves proxied connections between them.
+        Proxy = "proxy",
     }
 }
 
@@ -170,6 +172,7 @@ impl Profile {
             }
             Profile::WitnessJoins => &[Remove, Remove, Rejoin, Rejoin, Rejoin, Empty, Crash],
             Profile::SlowDisks => &[Crash, Restart, Transfer],
+            Profile::Proxy => &[Crash, Restart, Shutdown, Pause, Isolate, Transfer, Empty],
             Profile::Mixed | Profile::SickMinority | Profile::SickWitness | Profile::Overload => {
                 &[]
             }
@@ -183,7 +186,7 @@ impl Profile {
             Profile::EmptyNodes | Profile::Quarantine => &[Distrusted, Lagging, Installed, Elected],
             Profile::Damage | Profile::Copies | Profile::Divergence => &[Elected, Installed],
             Profile::Refills => &[Distrusted, Lagging],
-            Profile::Restarts => &[Forwarded],
+            Profile::Restarts | Profile::Proxy => &[Forwarded],
             Profile::Retention => &[Installed],
             Profile::Lists | Profile::Sites => &[Changing, Elected],
             Profile::WrongClocks => &[Elected],
@@ -372,6 +375,10 @@ impl Profile {
             }
             Profile::SlowDisks => conditions.draw_slow_disks(random),
             Profile::Overload => conditions.generate_overload(random),
+            Profile::Proxy => {
+                (conditions.snapshot_bytes, conditions.kept_bytes) = (1_000, 0);
+                scenario.is_reckless = false;
+            }
             Profile::Restores => {
                 (scenario.restore_time, scenario.has_long_logs) = (400_000, true);
                 conditions.delay = 30_000; // the restore must end within one round trip of a probe

@@ -193,7 +193,7 @@ impl Socket {
 
     /// Writes a few bytes, even before the socket's readiness is known. Returns whether there was
     /// room for all of them.
-    pub(crate) fn write_short(&mut self, words: &[u8]) -> bool {
+    pub fn write_short(&mut self, words: &[u8]) -> bool {
         let written = match &mut self.0 {
             _ if words.is_empty() => Some(0),
             Kind::Plain(stream) => rustix::io::write(stream, words).ok(),

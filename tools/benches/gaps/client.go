@@ -1,11 +1,10 @@
-// client.go CLIENT WAY ADDRESS...: see client_gaps.py.
+// client.go CLIENT WAY ADDRESS...: see programs.py.
 package main
 
 import (
 	"fmt"
 	"os"
 	"os/exec"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,7 +14,8 @@ import (
 func connect(way string, addresses []string) redis.Cmdable {
 	switch way {
 	case "Sentinel":
-		return redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addresses})
+		return redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addresses,
+			DialTimeout: 500 * time.Millisecond, ReadTimeout: 3 * time.Second})
 	case "Cluster":
 		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: addresses})
 	}
@@ -28,19 +28,12 @@ func main() {
 		panic(err)
 	}
 	fmt.Println(strings.Split(string(version), "-")[0])
-	key, store := os.Args[1]+os.Args[2], connect(os.Args[2], os.Args[3:])
-	for number := 0; ; number++ {
-		read, err := "", store.Set(key, number, 0).Err()
-		if err == nil {
-			read, err = store.Get(key).Result()
-		}
-		switch {
-		case err != nil:
+	key, store := os.Args[1], connect(os.Args[2], os.Args[3:])
+	for {
+		if count, err := store.Incr(key).Result(); err != nil {
 			fmt.Printf("%q\n", err)
-		case read == strconv.Itoa(number):
-			fmt.Println("ok")
-		default:
-			fmt.Println("wrong")
+		} else {
+			fmt.Println(count)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}

@@ -1,8 +1,8 @@
-// client.java CLIENT WAY ADDRESS...: see client_gaps.py.
+// client.java CLIENT WAY ADDRESS...: see programs.py.
 import java.util.Arrays;
 import java.util.Properties;
 import java.util.Set;
-import java.util.function.BinaryOperator;
+import java.util.function.Function;
 import java.util.stream.Collectors;
 import redis.clients.jedis.HostAndPort;
 import redis.clients.jedis.Jedis;
@@ -15,11 +15,10 @@ class Client {
         var about = new Properties();
         about.load(Jedis.class.getResourceAsStream("/META-INF/maven/redis.clients/jedis/pom.properties"));
         System.out.println(about.getProperty("version"));
-        var setAndGet = connect(words[1], Set.of(Arrays.copyOfRange(words, 2, words.length)));
-        for (int number = 0; ; number++) {
+        var increment = connect(words[1], Set.of(Arrays.copyOfRange(words, 2, words.length)));
+        while (true) {
             try {
-                var value = String.valueOf(number);
-                System.out.println(value.equals(setAndGet.apply(words[0] + words[1], value)) ? "ok" : "wrong");
+                System.out.println(increment.apply(words[0]));
             } catch (RuntimeException error) {
                 System.out.println(error.toString().lines().findFirst().orElseThrow());
             }
@@ -27,21 +26,16 @@ class Client {
         }
     }
 
-    static BinaryOperator<String> connect(String way, Set<String> addresses) {
+    static Function<String, Long> connect(String way, Set<String> addresses) {
         if (way.equals("Cluster")) {
-            var cluster = new JedisCluster(addresses.stream().map(HostAndPort::from).collect(Collectors.toSet()));
-            return (key, value) -> {
-                cluster.set(key, value);
-                return cluster.get(key);
-            };
+            return new JedisCluster(addresses.stream().map(HostAndPort::from).collect(Collectors.toSet()))::incr;
         }
         var pool = way.equals("Sentinel")
                 ? new JedisSentinelPool("mymaster", addresses)
                 : new JedisPool("redis://" + addresses.iterator().next());
-        return (key, value) -> {
+        return key -> {
             try (var store = pool.getResource()) {
-                store.set(key, value);
-                return store.get(key);
+                return store.incr(key);
             }
         };
     }

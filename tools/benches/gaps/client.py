@@ -1,6 +1,5 @@
-"""client.py CLIENT WAY ADDRESS...: see client_gaps.py."""
+"""client.py CLIENT WAY ADDRESS...: see programs.py."""
 
-import itertools
 import sys
 import time
 from importlib.metadata import version
@@ -17,7 +16,9 @@ def connect():
         case "redis-py", "address":
             return redis.Redis(*nodes[0])
         case "redis-py", "Sentinel":
-            return redis.Sentinel(nodes).master_for("mymaster")
+            quick = {"socket_timeout": 0.5, "socket_connect_timeout": 0.5, "retry": None}
+            sentinel = redis.Sentinel(nodes, sentinel_kwargs=quick)
+            return sentinel.master_for("mymaster", socket_timeout=3, socket_connect_timeout=0.5)
         case "redis-py", "Cluster":
             return redis.RedisCluster(
                 startup_nodes=[redis.cluster.ClusterNode(*node) for node in nodes]
@@ -34,10 +35,9 @@ def connect():
 glide.Logger.init(glide.LogLevel.OFF)  # it would write between our lines
 print(version("redis" if client == "redis-py" else "valkey-glide-sync"), flush=True)
 store = connect()
-for number in itertools.count():
+while True:
     try:
-        store.set(client + way, str(number))
-        print("ok" if store.get(client + way) == b"%d" % number else "wrong", flush=True)
+        print(store.incr(client), flush=True)
     except Exception as error:  # noqa: BLE001, since every failure counts
         print(repr(error), flush=True)
     time.sleep(0.02)

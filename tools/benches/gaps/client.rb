@@ -1,4 +1,4 @@
-# client.rb CLIENT WAY ADDRESS...: see client_gaps.py.
+# client.rb CLIENT WAY ADDRESS...: see programs.py.
 require "redis"
 
 client, way, *addresses = ARGV
@@ -7,13 +7,12 @@ $stdout.sync = true
 puts Redis::VERSION
 store = case way
         when "address" then Redis.new(nodes[0])
-        when "Sentinel" then Redis.new(url: "redis://mymaster", sentinels: nodes)
+        when "Sentinel" then Redis.new(url: "redis://mymaster", sentinels: nodes, connect_timeout: 0.5, read_timeout: 3)
         when "Cluster" then Redis.new(cluster: nodes)
         end
-(0..).each do |number|
+loop do
   begin
-    store.set(client + way, number)
-    puts store.get(client + way) == number.to_s ? "ok" : "wrong"
+    puts store.incr(client)
   rescue StandardError => e
     puts e.inspect.lines.first
   end

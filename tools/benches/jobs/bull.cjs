@@ -5,7 +5,8 @@ const { Queue, Worker } = require("bullmq");
 
 const [action, addresses, ...rest] = process.argv.slice(2);
 const nodes = addresses.split(",").map((address) => ({ host: address.split(":")[0], port: +address.split(":")[1] }));
-const connection = nodes.length > 1 ? { name: "mymaster", sentinels: nodes, failoverDetector: true } : nodes[0];
+const timeouts = { failoverDetector: true, connectTimeout: 500, sentinelCommandTimeout: 500 };
+const connection = nodes.length > 1 ? { name: "mymaster", sentinels: nodes, ...timeouts } : nodes[0];
 connection.password = process.env.JOBS_PASSWORD;
 const queue = new Queue("jobs", { connection }).on("error", () => {});
 const many = (count) => Array.from({ length: count }, (_, id) => ({ name: "job", data: id }));

@@ -15,6 +15,7 @@ mod newer;
 mod notifications;
 mod parity;
 mod protocol;
+mod proxied;
 mod random_collections;
 mod random_commands;
 mod random_keys;

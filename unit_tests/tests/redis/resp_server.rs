@@ -299,6 +299,7 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         peer: format!("127.0.0.1:{}", port + 10_000),
     };
     let mut settings = Settings {
+        cluster: messages::ClusterId(7),
         node: NodeId(11),
         members: BTreeMap::from([(NodeId(11), member("1", port)), (NodeId(12), member("2", 1))]),
         port,
@@ -306,6 +307,7 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         max_clients: 100,
         client_timeout: TIMEOUT,
         write_stall_timeout: Duration::from_secs(30),
+        max_busy: Duration::from_secs(10),
         access: Access::default(),
         unavailable: Unavailable::ClusterDown,
         silent_after: Duration::from_millis(450),

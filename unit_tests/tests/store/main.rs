@@ -20,6 +20,7 @@ mod hot_keys;
 mod hubs;
 mod hyperloglog;
 mod keyspace;
+mod lanes;
 mod library_limits;
 mod limits;
 mod link;

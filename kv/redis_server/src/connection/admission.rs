@@ -44,6 +44,8 @@ pub struct Admission {
     pub is_resp2_subscriber: bool,
     /// Whether the connection is one of the [`reserved_connections`].
     pub is_reserved: bool,
+    /// Whether the requests may already have been applied through another node.
+    pub is_resuming: bool,
     pub audit: audit::AuditState,
 }
 
@@ -134,7 +136,7 @@ impl Admission {
             {
                 Err(error)
             }
-            _ if self.pressure.refuses_growth() && target.needs_memory() => {
+            _ if self.pressure.refuses_growth() && target.needs_memory() && !self.is_resuming => {
                 Err(format!("-{OUT_OF_MEMORY}\r\n").into())
             }
             _ if request.len() > MAX_UNSTAGED && !target.may_be_large() => {

@@ -30,6 +30,7 @@ impl<B: Backend> Connection<B> {
     /// the client disconnects, so that no element is popped for it.
     pub(super) async fn submit_to_hub(&mut self) -> io::Result<Outcome> {
         let mut outcome = self.submit_to_hub_once().await?;
+        self.leave_after_failure(&outcome)?;
         if let Outcome::Done { replies, .. } = &mut outcome {
             replies.resize(self.requests.iter_batch().count(), replies[0].clone());
         }
@@ -64,12 +65,18 @@ impl<B: Backend> Connection<B> {
                 })
             }
             _ => {
-                let parsed =
-                    self.parse_and_check_wait(scope, request).filter(|_| !self.input.is_closed());
-                parsed.ok_or(io::ErrorKind::UnexpectedEof)?.map(|(wait, bytes)| {
-                    shared_hub.with_hub(|hub| hub.block_client(Rc::clone(&inbox), wait, now));
-                    bytes
-                })
+                let parsed = self.parse_and_check_wait(scope, request);
+                match parsed.ok_or(io::ErrorKind::UnexpectedEof)? {
+                    Ok((mut wait, bytes)) => {
+                        self.prepare_wait(&mut wait).await?;
+                        if self.input.is_closed() {
+                            return Err(io::ErrorKind::UnexpectedEof.into());
+                        }
+                        shared_hub.with_hub(|hub| hub.block_client(Rc::clone(&inbox), wait, now));
+                        Ok(bytes)
+                    }
+                    Err(why) => Err(why),
+                }
             }
         };
         match charged {
@@ -111,6 +118,7 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn send_messages(&mut self) -> io::Result<()> {
         let inbox = Rc::clone(&self.client_session.client.inbox);
         for _ in 0..inbox.bytes().div_ceil(PUSH_CHUNK_BYTES) {
+            self.stay.iter_mut().for_each(|stay| stay.pin());
             inbox.take_pushes(PUSH_CHUNK_BYTES, |push| {
                 replies::put(push, self.client_session.protocol, &mut self.output.buffer)
             });

@@ -11,6 +11,7 @@ use states::{Micros, Time};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::pipeline::Pipeline;
+use crate::proxy_protocol::{self, Decoder, Kind, Piece};
 use crate::server::RedisServer;
 use crate::server::client_list::Client;
 
@@ -29,6 +30,17 @@ pub struct Input {
     bytes: usize,
     is_closed: bool,
     hang_up: HangUp,
+    /// Set if the bytes come in the frames of a proxy.
+    proxy: Option<Box<ProxyInput>>,
+}
+
+/// What a proxy's frames say besides the client's bytes.
+pub struct ProxyInput {
+    decoder: Decoder,
+    connection: u32,
+    /// The offset up to which the proxy has the replies.
+    pub acknowledged: u64,
+    pub stamp: u64,
 }
 
 /// Bytes that arrived at about the same time, of which the first `read` have been parsed.
@@ -36,6 +48,31 @@ struct Chunk {
     at: Time,
     bytes: Vec<u8>,
     read: usize,
+}
+
+impl ProxyInput {
+    /// Moves the client's bytes to the front of `frames`. Returns their number, and whether they are
+    /// its last.
+    #[inline(never)]
+    fn remove_headers(&mut self, frames: &mut [u8]) -> io::Result<(usize, bool)> {
+        let (mut length, mut read, mut has_ended) = (0, 0, false);
+        loop {
+            let mut rest = &frames[read..];
+            let Some(Piece { header, bytes, is_last }) = self.decoder.next(&mut rest)? else {
+                return Ok((length, has_ended));
+            };
+            let is_input = matches!(header.kind, Kind::Input | Kind::LastInput);
+            if !is_input || header.connection != self.connection {
+                return Err(proxy_protocol::violation());
+            }
+            (self.acknowledged, self.stamp) = (header.offset, header.number);
+            has_ended |= is_last && header.kind == Kind::LastInput;
+            let count = bytes.len();
+            read = frames.len() - rest.len();
+            frames.copy_within(read - count..read, length);
+            length += count;
+        }
+    }
 }
 
 impl Input {
@@ -57,6 +94,16 @@ impl Input {
         self.hang_up.clone()
     }
 
+    /// Makes all further bytes count as the frames of a proxy.
+    pub fn expect_frames(&mut self, connection: u32, acknowledged: u64, stamp: u64) {
+        let decoder = Decoder::default();
+        self.proxy = Some(Box::new(ProxyInput { decoder, connection, acknowledged, stamp }));
+    }
+
+    pub fn proxy(&self) -> Option<&ProxyInput> {
+        self.proxy.as_deref()
+    }
+
     /// Reads once from the socket, and returns the number of bytes; zero means end of stream. Calls
     /// `parse` with the bytes and their time of arrival, and buffers whatever it does not consume.
     #[inline]
@@ -72,11 +119,16 @@ impl Input {
             if client.login.is_unauthenticated() { MAX_UNAUTHENTICATED_READ } else { buffer.len() };
         let mut buffer = ReadBuf::new(&mut buffer[..limit]);
         ready!(Pin::new(socket).poll_read(cx, &mut buffer))?;
-        let mut bytes = buffer.filled();
-        self.is_closed = bytes.is_empty();
-        if self.is_closed {
+        let count = buffer.filled().len();
+        let (length, has_ended) = match &mut self.proxy {
+            None => (count, false),
+            Some(proxy) => proxy.remove_headers(buffer.filled_mut())?,
+        };
+        if has_ended || count == 0 {
+            self.is_closed = true;
             self.hang_up.raise();
         }
+        let mut bytes = &buffer.filled()[..length];
         server.statistics.borrow_mut().received_bytes += bytes.len() as u64;
         client.traffic.borrow_mut().received += bytes.len() as u64;
         let now = (server.settings.clock)();
@@ -85,7 +137,7 @@ impl Input {
         if !bytes.is_empty() {
             self.push(now, bytes);
         }
-        Poll::Ready(Ok(buffer.filled().len()))
+        Poll::Ready(Ok(count))
     }
 
     fn push(&mut self, at: Time, bytes: &[u8]) {

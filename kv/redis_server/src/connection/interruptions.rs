@@ -1,5 +1,5 @@
 //! Handles the events that interrupt the collection of a batch: push messages for the client, a
-//! request that waits for the ACL users, and the end of the connection.
+//! request that waits for the ACL users, the needs of a proxy, and the end of the connection.
 
 use std::io;
 use std::rc::Rc;
@@ -37,6 +37,10 @@ impl<B: Backend> Connection<B> {
             if self.requests.is_empty() && !self.requests.is_full() && !self.input.is_closed() {
                 return Ok(Resume::Collect);
             }
+        }
+        if self.has_work_for_proxy() && self.requests.is_empty() && !self.requests.is_full() {
+            Box::pin(self.attend_to_proxy()).await?;
+            return Ok(Resume::Collect);
         }
         if let Some((policy, arrived)) = self.requests.take_parked() {
             if self.input.unparsed_bytes() > 0 {

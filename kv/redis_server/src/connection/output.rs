@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use super::{Connection, CounterGuard, MAX_READ_AHEAD_WHILE_STALLED};
 use crate::backend::Backend;
+use crate::proxy_protocol::End;
 
 /// Capacity of the reply buffer that is kept for the next batch, in bytes.
 const RETAINED_BUFFER_BYTES: usize = 16 << 10;
@@ -52,6 +53,11 @@ impl Output {
         self.was_large
     }
 
+    /// Returns whether no part of the buffer has been written yet.
+    pub fn is_between_frames(&self) -> bool {
+        self.written == 0
+    }
+
     /// Writes more of the buffer. Returns the number of bytes written, or 0 once everything is
     /// flushed.
     #[inline]
@@ -75,6 +81,9 @@ impl Output {
 impl<B: Backend> Connection<B> {
     /// Sends the output to the client, and reads ahead meanwhile. Returns whether it had to wait.
     pub(super) async fn write(&mut self) -> io::Result<bool> {
+        if let Some(stay) = &mut self.stay {
+            stay.frame(self.requests.parsed, &mut self.output.buffer);
+        }
         let server = Rc::clone(&self.permit.server);
         let stall = server.settings.write_stall_timeout;
         let _counted = CounterGuard::new(&server.unsent_reply_bytes, self.output.buffer.len());
@@ -129,6 +138,11 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn linger(&mut self) -> io::Result<()> {
         self.client_session.client.inbox.mark_closing();
         self.permit.server.leave_hub(self.client_session.client.id);
+        let stay = self.stay.as_mut().filter(|_| self.output.is_between_frames());
+        if let Some(frame) = stay.and_then(|it| it.last_frame(End::Finished)) {
+            let stall = self.permit.server.settings.write_stall_timeout;
+            tokio::time::timeout(stall, self.stream.write_all(&frame)).await??;
+        }
         tokio::time::timeout(LINGER_TIMEOUT, self.stream.shutdown()).await??;
         let factor = if self.requests.parser.is_oversized() { OVERSIZED_LINGER_FACTOR } else { 1 };
         let mut discarded = 0;

@@ -4,6 +4,7 @@
 mod deferred;
 mod encoding;
 mod hub_batching;
+mod offsets;
 mod waits;
 
 use std::rc::Rc;
@@ -25,6 +26,7 @@ use crate::commands::{self, Command};
 use crate::fetch::Fetch;
 use crate::parser::{Parser, Progress, ProtocolError};
 use crate::prefetch;
+use crate::proxy_protocol::Modes;
 use crate::route_target::RouteTarget;
 use crate::server::access::FetchPolicy;
 use crate::server::login::Login;
@@ -50,6 +52,9 @@ struct PendingRequest {
     part: (usize, bool),
     /// Offset of the request's end in `Pipeline::bytes`.
     end: usize,
+    /// Offset of the request's end in the connection's input.
+    offset: u64,
+    modes_before: Modes,
     /// Size of all transactions that are executed up to this request, in bytes.
     executed: usize,
     /// Kind of the request; `None` if it involves neither the store nor the log.
@@ -69,6 +74,8 @@ pub struct PipelineBuffers(Vec<u8>, Vec<PendingRequest>);
 /// Complete requests that are not answered yet, and the beginning of the next one.
 pub struct Pipeline {
     pub parser: Parser,
+    /// The parser's offset in the connection's input.
+    pub parsed: u64,
     /// All requests, as encoded in the log.
     bytes: Vec<u8>,
     /// Takes over the memory of `bytes` if the batch is one large write, to share it with the log.
@@ -104,6 +111,7 @@ impl Pipeline {
     ) -> Pipeline {
         Pipeline {
             parser: Parser::new(limit.bytes),
+            parsed: 0,
             transactions: Transactions::new(limit.bytes, level),
             bytes: Vec::new(),
             shared_write: None,
@@ -120,6 +128,7 @@ impl Pipeline {
                 reads_locally: false,
                 is_resp2_subscriber: false,
                 is_reserved: false,
+                is_resuming: false,
                 audit: Default::default(),
             },
             parked: None,
@@ -199,12 +208,20 @@ impl Pipeline {
     pub fn read(&mut self, input: &mut &[u8], at: Time) {
         while !self.is_full() && !input.is_empty() {
             self.parser.set_unauthenticated(self.admission.login.is_unauthenticated());
-            match self.parser.read(input, &mut self.bytes) {
+            match self.parse(input) {
                 Ok(Progress::Request) => self.on_new_request(at),
                 Ok(Progress::Partial) => {}
                 Err(error) => self.protocol_error = Some(error),
             }
         }
+    }
+
+    #[inline]
+    fn parse(&mut self, input: &mut &[u8]) -> Result<Progress, ProtocolError> {
+        let before = input.len();
+        let progress = self.parser.read(input, &mut self.bytes);
+        self.parsed += (before - input.len()) as u64;
+        progress
     }
 
     /// Takes the parked request's fetch policy and arrival time, once all earlier requests are
@@ -233,6 +250,8 @@ impl Pipeline {
             scope: None,
             part,
             end,
+            offset: self.parsed,
+            modes_before: self.transactions.modes(),
             executed,
             kind,
             at,
@@ -249,7 +268,7 @@ impl Pipeline {
             self.parked = Some((None, at));
             return;
         }
-        let request = (&mut self.bytes, begin);
+        let (request, modes_before) = ((&mut self.bytes, begin), self.transactions.modes());
         let target = match self.admission.admit(&mut self.transactions, request, at, users) {
             Ok(target) => target,
             Err(policy) => {
@@ -289,6 +308,8 @@ impl Pipeline {
             scope,
             part,
             end,
+            offset: self.parsed,
+            modes_before,
             executed,
             kind,
             at,

@@ -20,8 +20,8 @@ const SHORT_READ_THRESHOLD_BYTES: usize = 4 << 10;
 impl<B: Backend> Connection<B> {
     /// Collects the next batch: reads until there is a complete request, and then on until the
     /// socket is drained or the batch is full. Completes with `requests` empty if, before any
-    /// request arrives, the client closes the connection, the server stops, or a push message is
-    /// queued for the client.
+    /// request arrives, the client closes the connection, the server stops, a push message is
+    /// queued for the client, or its proxy needs attention.
     ///
     /// `has_slept` is true on every poll but the first. Other tasks have run in between, so the
     /// connection's data is prefetched into the CPU cache again.
@@ -48,7 +48,8 @@ impl<B: Backend> Connection<B> {
                     }
                     let inbox = &self.client_session.client.inbox;
                     inbox.register_waker(cx.waker());
-                    return if inbox.bytes() > 0 { Poll::Ready(Ok(())) } else { Poll::Pending };
+                    let is_needed = inbox.bytes() > 0 || self.has_work_for_proxy();
+                    return if is_needed { Poll::Ready(Ok(())) } else { Poll::Pending };
                 }
                 Poll::Ready(count)
                     if self.requests.is_empty() || count >= SHORT_READ_THRESHOLD_BYTES => {}

@@ -24,6 +24,7 @@ impl<B: Backend> Connection<B> {
         let took = now - self.client_session.client.last_request_at.get();
         let node = NodeAccess {
             local_ip: self.client_session.client.local_ip,
+            is_proxied: self.stay.is_some(),
             server,
             status: &status,
             fetched,

@@ -34,6 +34,11 @@ pub struct Resends {
 }
 
 impl Resends {
+    /// Notes that the pipeline began at another node, which may have applied a part of it.
+    pub fn on_resumed(&mut self) {
+        self.may_have_applied = true;
+    }
+
     /// Notes the outcome of a batch, before its replies are composed.
     #[inline]
     pub fn on_outcome(&mut self, writes: bool, outcome: Option<&Outcome>) {

@@ -90,7 +90,7 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    fn has_timed_out(&self) -> bool {
+    pub(super) fn has_timed_out(&self) -> bool {
         let settings = &self.permit.server.settings;
         let start = self.timing.start_of_timeout(self.requests.arrived().unwrap_or_default());
         (settings.clock)() >= start + Micros::from(settings.client_timeout)

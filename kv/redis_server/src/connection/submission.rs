@@ -29,6 +29,8 @@ pub enum SpecialBatch {
     Observed { batch: Batch, is_traced: bool },
     /// The batch only reads, and blocked clients may be about to change its keys.
     AfterBlockedClients(Batch),
+    /// Another node has executed the batch, with this outcome.
+    Replayed(Box<Outcome>),
 }
 
 impl<B: Backend> Connection<B> {
@@ -36,6 +38,11 @@ impl<B: Backend> Connection<B> {
     /// their traces.
     #[inline]
     pub(super) fn plan_submission(&mut self) -> Submission {
+        if self.stay.is_some()
+            && let Some(outcome) = self.replay()
+        {
+            return Submission::Special(SpecialBatch::Replayed(Box::new(outcome)));
+        }
         let (server, is_traced) = (&self.permit.server, self.needs_traces());
         if !is_traced && monitors::any_connected(server) {
             monitors::send_to_monitors(
@@ -98,12 +105,16 @@ impl<B: Backend> Connection<B> {
         let backend = Rc::clone(&self.backend);
         let server = Rc::clone(&self.permit.server);
         let writes = batch.operations.iter().any(Operation::is_command);
-        if self.client_session.client.no_touch.get() {
-            server.memory.apply_no_touch(&mut batch);
-        }
         let mut audit = None;
         if writes && self.requests.admission.audit.has_candidate() {
             (audit, batching) = (Audit::of(&self.requests, &mut batch), Batching::Fixed);
+        }
+        if writes && self.stay.is_some() {
+            batch.arrived = batch.arrived + Box::pin(self.wait_for_acknowledgement()).await?;
+            self.request_record(&mut batch);
+        }
+        if self.client_session.client.no_touch.get() {
+            server.memory.apply_no_touch(&mut batch);
         }
         let _counted = CounterGuard::new(&server.batches_in_flight, 1);
         let mut refusal = None;
@@ -121,6 +132,9 @@ impl<B: Backend> Connection<B> {
                 poll_fn(|cx| self.poll_while_reading_ahead(cx, outcome.as_mut())).await?
             }
         };
+        if self.stay.is_some() {
+            self.leave_after_failure(&outcome)?;
+        }
         if let Some(audit) = audit {
             audit.finish_for(&self.requests, &mut outcome, &server);
         }
@@ -152,6 +166,7 @@ impl<B: Backend> Connection<B> {
             SpecialBatch::AfterBlockedClients(batch) => {
                 Box::pin(self.read_after_blocked_clients(batch)).await
             }
+            SpecialBatch::Replayed(outcome) => Ok(*outcome),
         }
     }
 }

@@ -14,6 +14,7 @@ use store::{reply, transactions};
 
 use crate::connection_state::{ConnectionState, NodeAccess};
 use crate::execute;
+use crate::proxy_protocol::{Modes, Phase, WatchedKey};
 use crate::replies::{self, OperationInfo, Replies};
 use crate::route_target::RouteTarget;
 
@@ -22,6 +23,9 @@ const ENTRY_OVERHEAD_BYTES: usize = 32;
 
 /// Additional memory used by each watched key, in bytes.
 const WATCHED_KEY_OVERHEAD_BYTES: usize = 128;
+
+/// Maximum size of the watched keys that move to another node with a proxied connection, in bytes.
+const MAX_MOVED_WATCH_BYTES: usize = 32 << 10;
 
 pub const QUEUED: &[u8] = b"+QUEUED\r\n";
 const EXEC_WITHOUT_MULTI: &[u8] = b"-ERR EXEC without MULTI\r\n";
@@ -254,6 +258,46 @@ impl Transactions {
     /// Returns the transaction of the newest `EXEC` that is not answered yet.
     pub fn last(&self) -> Option<&Transaction> {
         self.closed.back()
+    }
+
+    /// Removes one of the transactions whose `EXEC` is not answered yet.
+    pub fn remove_closed(&mut self, index: usize) {
+        self.closed.remove(index);
+    }
+
+    /// Returns the state that decides what the next request means.
+    #[inline]
+    pub fn modes(&self) -> Modes {
+        let phase = |is_on, has_failed| match (is_on, has_failed) {
+            (_, true) => Phase::Failed,
+            (true, false) => Phase::On,
+            (false, false) => Phase::Off,
+        };
+        Modes {
+            database: self.scope.database,
+            has_invalid_database: self.has_invalid_database,
+            watch: phase(self.watched.bytes > 0, self.watched.is_invalidated),
+            transaction: self.open.as_ref().map_or(Phase::Off, |open| phase(true, open.aborted)),
+        }
+    }
+
+    /// Returns the watched keys, unless they are too many to move.
+    pub fn watched_versions(&self) -> Option<Vec<WatchedKey>> {
+        let all = self.watched.versions.iter();
+        let all = all.map(|((database, key), version)| (*database, key.to_vec(), version.to_vec()));
+        (self.watched.bytes <= MAX_MOVED_WATCH_BYTES).then(|| all.collect())
+    }
+
+    /// Adopts the state that a connection had at another node. Its `SELECT` must have been repeated.
+    pub fn restore(&mut self, modes: Modes, watched: &[WatchedKey]) {
+        self.has_invalid_database |= modes.has_invalid_database;
+        self.watched.is_invalidated |= modes.watch == Phase::Failed;
+        for (database, key, version) in watched.iter().filter(|_| modes.watch == Phase::On) {
+            self.watched.add(*database, key, version);
+        }
+        if modes.transaction == Phase::Failed {
+            self.open.get_or_insert_default().abort();
+        }
     }
 
     /// Removes the oldest transactions, after their `EXEC` was answered.

@@ -40,8 +40,11 @@ impl ConnectionState {
 
     /// Logs in with the next argument as password. Returns `false` and appends the error if that
     /// fails.
-    fn log_in(&self, user: &[u8], call: &mut Call) -> bool {
-        if self.login.log_in(user, call.arguments.shift()) {
+    fn log_in(&mut self, user: &[u8], call: &mut Call) -> bool {
+        let password = call.arguments.shift();
+        if self.login.log_in(user, password) {
+            self.credentials =
+                call.node.is_proxied.then(|| Box::new([user.to_vec(), password.to_vec()]));
             let is_older = self.login.password_age() == PasswordAge::Older;
             call.node.server.statistics.borrow_mut().older_password_logins += u64::from(is_older);
             return true;
@@ -91,7 +94,7 @@ impl ConnectionState {
     fn put_hello(&self, call: Call) {
         let out = call.out;
         let status = (call.node.status)();
-        let is_master = role::is_master(call.node.server, &status);
+        let is_master = role::is_master(call.node, &status);
         let version = if self.protocol == Protocol::Resp3 { 3 } else { 2 };
         self.protocol.put_map(7, out);
         reply::bulk(out, b"server");

@@ -210,7 +210,7 @@ fn replication(node: &NodeAccess, status: &Status, text: &mut String) -> std::fm
 
 fn raft_replication(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     let topology = node.server.topology(status);
-    if role::is_master(node.server, status) {
+    if role::is_master(node, status) {
         let followers = role::followers(node.server, status, &topology);
         write!(text, "role:master\r\nconnected_slaves:{}\r\n", followers.len())?;
         for (number, follower) in followers.iter().enumerate() {

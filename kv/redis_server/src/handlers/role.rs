@@ -1,12 +1,13 @@
 //! `ROLE`, by which clients that were directed to a node check that it leads. Must never reply
-//! `master` on a node that does not lead, unless `client.mode` asks for that.
+//! `master` on a node that does not lead, unless `client.mode` asks for that, or the client comes
+//! through a proxy, and so has no other node to go to.
 
 use config::ClientMode;
 use servers::group::api::Status;
 use states::Role;
 use store::reply;
 
-use crate::connection_state::{Call, ConnectionState};
+use crate::connection_state::{Call, ConnectionState, NodeAccess};
 use crate::server::RedisServer;
 use crate::server::replicas::ReplicaStage;
 use crate::server::topology::{Topology, TopologyMember};
@@ -18,7 +19,7 @@ pub fn role(_: &mut ConnectionState, call: Call) {
     let (server, out) = (call.node.server, call.out);
     let status = (call.node.status)();
     let topology = server.topology(&status);
-    if is_master(server, &status) {
+    if is_master(call.node, &status) {
         let followers = followers(server, &status, &topology).into_iter();
         let mut all = Vec::from_iter(followers.map(|host| (host.address.clone(), 0)));
         let online =
@@ -48,8 +49,9 @@ pub fn role(_: &mut ConnectionState, call: Call) {
 }
 
 /// Returns whether this node calls itself a master.
-pub(super) fn is_master(server: &RedisServer, status: &Status) -> bool {
-    status.role == Role::Leader || (server.mode == ClientMode::Master && server.kind().holds_data())
+pub(super) fn is_master(node: &NodeAccess, status: &Status) -> bool {
+    let stands_for_all = node.is_proxied || node.server.mode == ClientMode::Master;
+    status.role == Role::Leader || (stands_for_all && node.server.kind().holds_data())
 }
 
 /// Returns the Redis mode that this node reports: `cluster` or `standalone`.

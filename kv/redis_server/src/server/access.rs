@@ -247,6 +247,11 @@ impl AccessControl {
         if has_tls { self.tls.max(TlsFloor::Required) } else { TlsFloor::Offered }
     }
 
+    /// Returns whether connections in clear text are refused.
+    pub fn requires_tls(&self) -> bool {
+        self.in_force().tls >= TlsFloor::Required
+    }
+
     /// Returns the error for a connection that is refused whatever password it sends.
     #[inline]
     pub fn refusal_of(&self, transport: Transport) -> Option<&'static [u8]> {

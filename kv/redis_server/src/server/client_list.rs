@@ -76,6 +76,8 @@ pub struct Client {
     pub address: String,
     pub local_address: String,
     pub local_ip: Option<IpAddr>,
+    /// The address of the client behind a proxy, as the proxy states it.
+    pub proxied_for: Cell<Option<SocketAddr>>,
     descriptor: RawFd,
     pub opened: Time,
     pub tls: Cell<Tls>,
@@ -175,6 +177,7 @@ impl Client {
             address: text(peer),
             local_address: text(local),
             local_ip: local.map(|at| at.ip()),
+            proxied_for: Cell::new(None),
             descriptor: stream.as_raw_fd(),
             opened: now,
             tls: Cell::default(),
@@ -271,7 +274,9 @@ impl Client {
              obl=0 oll={blocks} omem={reply_bytes} tot-mem={total} events={events} cmd={command} \
              user={user} redir={redirect} resp={version} lib-name={library} lib-ver={release} \
              tot-net-in={received} tot-net-out={sent} tot-cmds={commands} tls={tls} \
-             password={password}\n",
+             password={password}{proxied}\n",
+            proxied =
+                self.proxied_for.get().map_or(String::new(), |at| format!(" proxied-for={at}")),
             password = self.login.password_age().name(),
             tls = self.tls.get().name(),
             watched = snapshot.watched_keys,

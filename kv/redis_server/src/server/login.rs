@@ -17,6 +17,9 @@ use store::users::{AccessRequest, DEFAULT_NAME, PasswordTag, Refusal, UserId};
 
 use super::access::{self, AccessControl, FetchPolicy, Transport};
 
+const PROXY_WITHOUT_TLS_ERROR: &[u8] =
+    b"-DENIED the cluster requires TLS, so raft proxy serves only clients at 127.0.0.1 and ::1\r\n";
+
 /// The identity of a connection.
 pub struct Login {
     pub access_control: Rc<AccessControl>,
@@ -62,11 +65,14 @@ impl PasswordAge {
     }
 }
 
+fn is_loopback(address: SocketAddr) -> bool {
+    let host = address.ip().to_canonical();
+    host == Ipv4Addr::LOCALHOST || host == Ipv6Addr::LOCALHOST
+}
+
 impl Login {
     pub fn new(access_control: Rc<AccessControl>, peer_address: Option<SocketAddr>) -> Login {
-        let host = peer_address.map(|address| address.ip().to_canonical());
-        let is_loopback =
-            host.is_some_and(|ip| ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST);
+        let is_loopback = peer_address.is_some_and(is_loopback);
         Login {
             access_control,
             peer_address,
@@ -91,6 +97,18 @@ impl Login {
             let tls = self.access_control.floor_met(socket.has_certificates());
             self.transport.update(|it| Transport { tls, ..it });
         }
+    }
+
+    /// Notes the address of the client behind a proxy, and returns the error if that is not admitted.
+    /// Beyond its own host, a proxy is reached in clear text.
+    pub fn on_proxied(&self, client: SocketAddr) -> Option<&'static [u8]> {
+        if !is_loopback(client) {
+            self.transport.set(Transport { is_loopback: false, tls: TlsFloor::Offered });
+        }
+        self.refusal().map(|error| match self.access_control.requires_tls() {
+            true => PROXY_WITHOUT_TLS_ERROR,
+            false => error,
+        })
     }
 
     /// Returns the error for a client that the access policy does not admit on this connection.

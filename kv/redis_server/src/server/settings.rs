@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use config::Unavailable;
-use messages::NodeId;
+use messages::{ClusterId, NodeId};
 use states::{Time, WallTime};
 
 use super::access::Access;
@@ -23,6 +23,8 @@ pub struct Member {
 /// Settings of the server.
 #[derive(Clone, Debug)]
 pub struct Settings {
+    /// The cluster's id.
+    pub cluster: ClusterId,
     /// This node's id.
     pub node: NodeId,
     /// The nodes of the cluster, as configured. The log may state others.
@@ -38,6 +40,8 @@ pub struct Settings {
     /// Time after which a client is disconnected if it reads none of its replies while the kernel's
     /// buffers are full.
     pub write_stall_timeout: Duration,
+    /// Time for which the node may be busy with one request before it counts as hung.
+    pub max_busy: Duration,
     /// The rules for letting clients in.
     pub access: Access,
     /// First word of an error while no node leads.

@@ -18,6 +18,7 @@ use crate::keyspace::meter::Meter;
 use crate::keyspace::recent_reads::RecentReads;
 use crate::keyspace::removals::Removals;
 use crate::keyspace::replica_writer::Effects;
+use crate::lanes::{Lanes, Recording};
 use crate::link::Link;
 use crate::memory::deadline::Clock;
 use crate::memory::hasher::Hasher;
@@ -63,6 +64,7 @@ pub struct Replicated {
     pub link: Link,
     pub staged: StagedRequests,
     pub backlog: Backlog,
+    pub lanes: Lanes,
 }
 
 /// The request that is being applied, and the budgets of its entry. Each entry starts from the
@@ -96,6 +98,8 @@ pub struct Request {
     /// Whether a request of the entry is blocked waiting for data. Later requests must not overtake
     /// it.
     pub is_blocked: bool,
+    /// Set while the commands of a proxied connection run.
+    pub recording: Option<Recording>,
     /// Number of deadlines that the current request has set.
     pub deadlines_set: usize,
     pub journal: Journal,

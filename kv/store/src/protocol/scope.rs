@@ -15,6 +15,8 @@ pub const DATABASES: u8 = 16;
 
 /// The first argument of a request with a scope.
 const NAME: &[u8] = b"raft.in";
+/// Maximum size of the second argument, unless something is attached.
+const FIELD_BYTES: usize = 11;
 
 /// The database and the user of a request. A request without an encoded scope has the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,6 +48,10 @@ impl Scope {
         let &[database @ 0..DATABASES, ref more @ ..] = fields else { return None };
         let mut password = None;
         let (more, level) = match more {
+            [_, _, _, _, _, a, b, c, d, level @ (15..), _attached, ..] => {
+                password = NonZeroU32::new(u32::from_le_bytes([*a, *b, *c, *d])).map(PasswordTag);
+                (&more[..5], Level((*level).into()))
+            }
             [before @ .., a, b, c, d, level @ (15..)] if before.len() == 5 => {
                 password =
                     Some(PasswordTag(NonZeroU32::new(u32::from_le_bytes([*a, *b, *c, *d]))?));
@@ -68,16 +74,38 @@ impl Scope {
 
     /// Appends `request` with this scope to `out`, encoded as in the log.
     pub fn encode(self, request: &Arguments, out: &mut Vec<u8>) {
-        put_number(out, 2 + request.len());
+        let mut fields = self.fields();
+        fields[self.bytes_before_level()] = self.needed_level().0 as u8;
+        put_request(&fields[..self.encoded_field_bytes()], request, out);
+    }
+
+    /// Returns all fields, without the level.
+    fn fields(self) -> [u8; FIELD_BYTES] {
         let mut fields = [self.database, self.in_session.into(), 0, 0, 0, 0, 0, 0, 0, 0, 0];
         fields[2..6].copy_from_slice(&self.user.0.to_le_bytes());
         fields[6..10].copy_from_slice(&self.password.map_or(0, |it| it.0.get()).to_le_bytes());
-        fields[self.bytes_before_level()] = self.needed_level().0 as u8;
-        for argument in [NAME, &fields[..self.encoded_field_bytes()]] {
-            put_number(out, argument.len());
-            out.extend_from_slice(argument);
-        }
-        out.extend_from_slice(request.bytes());
+        fields
+    }
+
+    /// Returns an encoded request with `attachment` behind the fields of its scope, where all code
+    /// that looks only for the command skips it. That needs level 15.
+    pub fn attach(attachment: &[u8], request: &[u8]) -> Vec<u8> {
+        let mut request = Arguments::decode_unchecked(request);
+        let scope = Scope::take(&mut request).unwrap_or_default();
+        let mut fields = scope.fields();
+        fields[FIELD_BYTES - 1] = scope.level.max(Level::FIFTEENTH).0 as u8;
+        let fields = [&fields, attachment].concat();
+        let mut encoded = Vec::with_capacity(request.size() + NAME.len() + fields.len() + 4);
+        put_request(&fields, &request, &mut encoded);
+        encoded
+    }
+
+    /// Returns what was [attached](Scope::attach) to an encoded request.
+    #[inline]
+    pub fn attachment(request: &[u8]) -> Option<&[u8]> {
+        let mut request = Arguments::decode_unchecked(request);
+        request.next().filter(|name| *name == NAME)?;
+        request.next()?.get(FIELD_BYTES..).filter(|attached| !attached.is_empty())
     }
 
     /// Number of bytes that [`encode`](Scope::encode) appends.
@@ -113,6 +141,15 @@ impl Scope {
         self.encode(&request, &mut encoded);
         encoded
     }
+}
+
+fn put_request(fields: &[u8], request: &Arguments, out: &mut Vec<u8>) {
+    put_number(out, 2 + request.len());
+    for argument in [NAME, fields] {
+        put_number(out, argument.len());
+        out.extend_from_slice(argument);
+    }
+    out.extend_from_slice(request.bytes());
 }
 
 /// Returns whether `reply` says that the log's level is too low for a request with a scope.

@@ -50,6 +50,8 @@ pub struct BlockingRequest {
     pub max_items: u64,
     /// The key to which the request moves the items, if any.
     pub target: Option<Key>,
+    /// The [header](super::lane_commands) of each attempt, if the client's writes are recorded.
+    pub lane_header: Option<Vec<u8>>,
 }
 
 impl BlockingRequest {
@@ -111,6 +113,7 @@ impl BlockingRequest {
             after,
             max_items: share as u64,
             target,
+            lane_header: None,
         })
     }
 
@@ -133,7 +136,11 @@ impl BlockingRequest {
         let first = words.len() + first;
         words.extend(request.map(|word| word as &[u8]));
         words.splice(first..first + ids.len(), ids.iter().map(Vec::as_slice));
-        self.scope.wrap(&arguments::encode(words))
+        let attempt = self.scope.wrap(&arguments::encode(words));
+        match &self.lane_header {
+            Some(header) => Scope::attach(header, &attempt),
+            None => attempt,
+        }
     }
 
     /// Returns the `XREAD` as a reader that the store answers itself. A probe at the revision
@@ -213,6 +220,9 @@ pub(super) fn attempt(
     profiling::apply(store, Call { row, arguments, reply, find: table::find }, &request);
     store.request.has_waited = false;
     store.request.is_blocked |= is_in_pipeline && is_nil(&reply[begin..]);
+    if let Some(recording) = &mut store.request.recording {
+        recording.is_cut_short |= is_nil(&reply[begin..]);
+    }
     store.emit_to_waiters(|| {
         let BlockingRequest { queues: lines, .. } =
             BlockingRequest::of(store.request.scope, request.clone())?;

@@ -83,6 +83,7 @@ fn combine_with_other_state(store: &Store, databases: u64) -> u64 {
         feed,
         link,
         staged,
+        lanes,
         databases: _, // the argument
         level: _,     // a property of the log
         limits: _,    // derived
@@ -99,7 +100,7 @@ fn combine_with_other_state(store: &Store, databases: u64) -> u64 {
     ];
     let of_chunks = chunks.iter().flatten().map(|chunk| hasher::hash_key(chunk));
     let all = of_chunks
-        .chain([scripts.digest(), subscriptions.digest(), staged.digest()])
+        .chain([scripts.digest(), subscriptions.digest(), staged.digest(), lanes.digest()])
         .fold(all, u64::wrapping_add);
     match (now.wall_offset.unwrap_or(0), *logged_wall_offset) {
         (0, 0) => all,

@@ -25,7 +25,7 @@ use crate::state_machine::{event_commands, prefetch};
 use crate::types::traits::Record;
 use crate::types::value::Value;
 use crate::users::registry::{self, Users};
-use crate::{feed, staged_requests, subscriptions};
+use crate::{feed, lanes, staged_requests, subscriptions};
 
 /// Maximum size of the pairs in a chunk, in bytes. A larger pair has a chunk of its own.
 const CHUNK_SIZE: usize = 64 << 10;
@@ -84,6 +84,7 @@ impl StoreChunks {
             link,
             staged,
             backlog,
+            lanes,
             level: _,  // the snapshot's header has it
             limits: _, // derived
         } = &mut store.state;
@@ -102,7 +103,7 @@ impl StoreChunks {
         first.extend(parameters.chunk());
         first.extend(backlog.chunk());
         let first = first.into_iter().chain(subscriptions.chunks(CHUNK_SIZE));
-        let first = first.chain(staged.clone().into_chunks());
+        let first = first.chain(staged.clone().into_chunks()).chain(lanes.clone().into_chunks());
         let first = Box::new(first.chain(feed.freeze().map(|block| block.chunk())));
         let access_records =
             databases.iter_mut().map(|each| each.access_records.freeze()).collect();
@@ -248,6 +249,7 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
         }
         (parameters::MARK, _) => Parameters::take(&mut parts).map(|it| store.state.parameters = it),
         (backlog::MARK, 1) => Backlog::read(parts.shift()).map(|it| store.state.backlog = it),
+        (lanes::MARK, 1 | 4) => store.state.lanes.read(parts),
         (subscriptions::MARK, 1) => store.state.subscriptions.read(parts.shift()),
         (event_commands::MARK, 1) => event_commands::read(store, parts.shift()),
         (link::MARK, 8 | 9 | 11) => Link::read(parts).map(|link| store.state.link = link),

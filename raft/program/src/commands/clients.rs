@@ -27,6 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
 struct ClientGroup {
     host: String,
+    /// The host of the proxy that the clients come through, if any.
+    proxy: String,
     user: String,
     name: String,
     tls: String,
@@ -136,10 +138,18 @@ fn measure(client: &mut Client) -> Result<BTreeMap<ClientGroup, Load>, NoAnswer>
             (total(line).saturating_sub(earlier) as f64 / seconds).round() as u64
         };
         let text = |name| field(line, name).unwrap_or_default().to_owned();
-        let host = text("addr").rsplit_once(':').map(|(host, _)| host.to_owned());
+        let host_of = |name| Some(field(line, name)?.rsplit_once(':')?.0.to_owned());
+        let (peer, behind) = (host_of("addr").unwrap_or_default(), host_of("proxied-for"));
+        let (host, proxy) = match behind {
+            None => (peer, String::new()),
+            // The proxy's loopback address is one of its own host.
+            Some(host) if ["127.0.0.1", "[::1]"].contains(&&host[..]) => (peer.clone(), peer),
+            Some(host) => (host, peer),
+        };
         let tls = field(line, "tls").unwrap_or("unknown").to_owned();
         let group = ClientGroup {
-            host: host.unwrap_or_default(),
+            host,
+            proxy,
             user: text("user"),
             name: text("name"),
             tls,
@@ -160,6 +170,7 @@ fn table(rows: &[Row]) -> String {
     table.set_header([
         "node",
         "host",
+        "proxy",
         "user",
         "name",
         "tls",
@@ -169,14 +180,14 @@ fn table(rows: &[Row]) -> String {
         "in/s",
         "out/s",
     ]);
-    for Row { node, group: ClientGroup { host, user, name, tls, password }, load } in rows {
-        let texts = [*node, host, user, name, tls, password];
+    for Row { node, group: ClientGroup { host, proxy, user, name, tls, password }, load } in rows {
+        let texts = [*node, host, proxy, user, name, tls, password];
         let texts = texts.map(|it| if it.is_empty() { "-".to_owned() } else { text::plain(it) });
         let counts = [load.connections, load.commands_per_second].map(|it| it.to_string());
         let sizes = [load.received_bytes_per_second, load.sent_bytes_per_second].map(rounded_size);
         table.add_row(texts.into_iter().chain(counts).chain(sizes));
     }
-    for column in table.column_iter_mut().skip(6) {
+    for column in table.column_iter_mut().skip(7) {
         column.set_cell_alignment(CellAlignment::Right);
     }
     super::status::lines(&mut table).join("\n")

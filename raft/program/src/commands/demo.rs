@@ -7,6 +7,7 @@ mod formatting;
 mod live_page;
 mod load_test;
 mod network_faults;
+mod one_address;
 mod parser;
 mod prompt;
 mod session;
@@ -104,7 +105,8 @@ fn run_input(
     lines: InputSource,
     has_page: bool,
 ) -> anyhow::Result<usize> {
-    print::line(banner(&mut lock(session)))?;
+    let banner = banner(&mut lock(session))?;
+    print::line(banner)?;
     if has_page {
         print::line(lock(session).web()?)?;
     }
@@ -168,7 +170,7 @@ fn run(session: &Mutex<Session>, line: &str) -> anyhow::Result<ControlFlow<(), b
     Ok(ControlFlow::Continue(true))
 }
 
-fn banner(session: &mut Session) -> String {
+fn banner(session: &mut Session) -> anyhow::Result<String> {
     let views = session.cluster.views();
     let mut lines = Vec::new();
     for (node, view) in session.cluster.nodes.iter().zip(views) {
@@ -177,9 +179,8 @@ fn banner(session: &mut Session) -> String {
         let pid = node.pid().unwrap_or_default();
         lines.push(format!("node {number}  {role:<13}  {address}  process {pid}"));
     }
-    let address = &session.cluster.nodes[0].address;
-    let port = address.rsplit(':').next().unwrap_or_default();
-    lines.push(format!("redis-cli -p {port}"));
+    let port = one_address::start(session.cluster.addresses())?.port();
+    lines.push(format!("redis-cli -p {port}    # a proxy, whose connections survive the nodes"));
     lines.push("try: incr hits · kill leader · incr hits · help".to_owned());
-    lines.join("\n")
+    Ok(lines.join("\n"))
 }

@@ -16,6 +16,7 @@ pub mod import;
 pub mod init;
 pub mod inspect;
 pub mod member;
+pub mod proxy;
 pub mod recover;
 pub mod restore;
 pub mod run;

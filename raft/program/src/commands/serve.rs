@@ -3,7 +3,7 @@
 //! lifecycle or a staged restore.
 
 mod member_list;
-mod systemd;
+pub(super) mod systemd;
 
 use std::path::Path;
 use std::thread;

@@ -162,6 +162,7 @@ fn server_settings(
     let members =
         admin::client::members::known(identity, &config.members).into_iter().map(member).collect();
     redis_server::Settings {
+        cluster: identity.cluster,
         node: identity.node,
         members,
         port: ports::port(&config.client_listen),
@@ -169,6 +170,7 @@ fn server_settings(
         max_clients: usize::try_from(config.max_clients).unwrap_or(usize::MAX),
         client_timeout: config.client_timeout,
         write_stall_timeout: config.stall,
+        max_busy: config.max_busy,
         access: Access {
             password: config.password.clone(),
             protected: config.protected,
@@ -193,7 +195,7 @@ fn server_settings(
 
 /// Enables TCP keepalive, so that connections to clients whose host has vanished are closed.
 /// Accepted connections inherit these options from the listener, except for the idle time on macOS.
-fn enable_keepalive(listener: &TcpListener) -> io::Result<()> {
+pub fn enable_keepalive(listener: &TcpListener) -> io::Result<()> {
     sockopt::set_socket_keepalive(listener, true)?;
     sockopt::set_tcp_keepidle(listener, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(listener, KEEPALIVE_INTERVAL)?;

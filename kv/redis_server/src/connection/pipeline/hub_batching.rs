@@ -92,7 +92,7 @@ impl Pipeline {
     /// command. Any other request is parked, since whether it is allowed depends on the batch's
     /// outcome.
     pub fn read_subscription(&mut self, input: &mut &[u8], at: Time) {
-        match self.parser.read(input, &mut self.bytes) {
+        match self.parse(input) {
             Ok(Progress::Request) => {
                 let mut next = Arguments::decode_unchecked(&self.bytes[self.pending_sizes().0..]);
                 let is_same = next

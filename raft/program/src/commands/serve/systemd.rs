@@ -19,7 +19,10 @@ pub fn notify_stopping() {
 fn notify(message: &str) {
     let Some(socket) = env::var_os("NOTIFY_SOCKET").filter(|it| !it.is_empty()) else { return };
     if let Err(error) = send(&socket, message) {
-        log::warn!("cannot tell systemd the state of this node at {}: {error}", socket.display());
+        log::warn!(
+            "cannot tell systemd the state of this process at {}: {error}",
+            socket.display()
+        );
     }
 }
 

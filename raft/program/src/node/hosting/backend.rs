@@ -91,6 +91,10 @@ impl Backend for NodeBackend {
         self.admin.status(self.server.warnings().into_iter().chain([of_settings]))
     }
 
+    fn is_ready(&self) -> bool {
+        self.admin.why_not_ready().is_none()
+    }
+
     fn stages(&self) -> StageDurations {
         self.admin.stages()
     }

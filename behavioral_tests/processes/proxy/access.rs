@@ -1,0 +1,84 @@
+//! The proxy adds no way in.
+
+use std::net::{SocketAddr, TcpStream};
+
+use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
+use tls::testing::CertificateAuthority;
+
+use super::{Proxy, Talk, codes};
+use crate::common::cluster::Cluster;
+use crate::common::raft;
+use crate::program::encryption::{self, fails, succeeds};
+
+/// Connects from an address that does not count as loopback.
+fn connect_from_afar(proxy: &Proxy) -> Talk {
+    let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+    bind(&socket, &SocketAddr::from(([127, 0, 0, 2], 0))).unwrap();
+    connect(&socket, &proxy.ports.address(0)).unwrap();
+    Talk::over(TcpStream::from(socket))
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
+fn protected_mode_and_passwords_apply_even_on_a_nodes_own_host() {
+    let secret = [("RAFT_CLUSTER_SECRET", "5f0c9e1b7a3d48c2b6e49d07f1a8c35e")];
+    let cluster = Cluster::start_new(1, &secret);
+    let own_settings = || {
+        let mut command = raft();
+        command
+            .envs(secret)
+            .env("RAFT_CONFIG", &cluster.nodes[0].config)
+            .env("RAFT_PASSWORD", "hush");
+        command
+    };
+    let proxy = Proxy::launch(own_settings().arg("proxy"));
+    let refusal = connect_from_afar(&proxy).ask("get k;ping");
+    assert!(refusal.contains("protected mode") && refusal.ends_with("closed"), "{refusal}");
+
+    assert_eq!(proxy.connect().ask("acl setuser default >hush"), "+OK");
+    let mut talks = [proxy.connect(), connect_from_afar(&proxy)];
+    for talk in &mut talks {
+        assert_eq!(
+            codes(&talk.ask("incr n;auth wrong;auth hush;del n")),
+            "-NOAUTH -WRONGPASS +OK :0"
+        );
+    }
+    let rows = succeeds(own_settings().args(["clients", "-o", "json"]));
+    for host in ["127.0.0.1", "127.0.0.2"] {
+        assert!(rows.contains(&format!(r#""host":"{host}","proxy":"127.0.0.1""#)), "{rows}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
+fn the_proxy_encrypts_only_for_its_own_host() {
+    let authority = CertificateAuthority::default();
+    let mut cluster = encryption::bootstrap(1, &authority);
+    cluster.set(1, "RAFT_CLIENT_PASSWORD", "hush");
+    cluster.start_all();
+    let start = |trusted: Option<&CertificateAuthority>| {
+        let mut command = raft();
+        command.env("RAFT_CLUSTER_MEMBERS", cluster.address(1)).arg("proxy");
+        Proxy::launch(command.envs(trusted.map(|it| ("RAFT_CACERT", it.file()))))
+    };
+    let proxy = start(Some(&authority));
+    proxy.await_ready();
+    assert_eq!(proxy.connect().ask("auth hush;incr n"), "+OK; :1");
+    let refusal = connect_from_afar(&proxy).ask("auth hush;incr n");
+    assert!(refusal.starts_with("-DENIED the cluster requires TLS"), "{refusal}");
+
+    let refusal = start(None).connect().ask("auth hush;incr n");
+    assert!(refusal.starts_with("-DENIED") && refusal.ends_with("closed"), "{refusal}");
+    let mut misled = start(Some(&CertificateAuthority::default()));
+    misled.process.log_where(|line| line.contains("TLS: "));
+    assert_eq!(codes(&misled.connect().ask("auth hush")), "-LOADING");
+}
+
+#[test]
+fn a_login_in_the_address_is_refused() {
+    for (at, why) in
+        [("redis://:hush@a.example", "neither logs in"), ("rediss://a.example", "CACERT")]
+    {
+        assert_eq!(fails(raft().args(["proxy", "--at", at]), why), Some(2));
+    }
+}

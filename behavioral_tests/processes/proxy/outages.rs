@@ -1,0 +1,164 @@
+//! Real failures of nodes, and what clients get when no node can serve.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use testbed::links::Cut;
+
+use super::{PATIENT, Proxy, Talk, codes};
+use crate::common::cluster::{Cluster, await_some, builder};
+use crate::common::raft;
+
+/// Counts with several kinds of request until it is told to stop. Every reply is known in advance.
+fn count(mut talk: Talk, key: usize, rounds: &AtomicU64, is_over: &AtomicBool) {
+    let requests = format!("incr n{key};get n{key};multi;rpush q{key} x;exec;blpop q{key} 0");
+    for count in (1..).take_while(|_| !is_over.load(Relaxed)) {
+        let expected = format!(":{count}; {count}; +OK; +QUEUED; *1 :1; *2 q{key} x");
+        assert_eq!(talk.ask(&requests), expected);
+        rounds.fetch_add(1, Relaxed);
+    }
+}
+
+#[test]
+fn connections_continue_through_a_dead_hung_stopping_or_isolated_node() {
+    let mut cluster = Cluster::create(&builder(3, &PATIENT).links());
+    cluster.start_all();
+    let addresses = Vec::from_iter(cluster.all().into_iter().map(|node| cluster.address(node)));
+    // The last node may be a witness. The proxy learns the others from it.
+    let proxy = Proxy::start(&addresses[2..]);
+    let (rounds, is_over) = ([(); 3].map(|()| AtomicU64::new(0)), AtomicBool::new(false));
+    thread::scope(|scope| {
+        let _stop = on_drop(|| is_over.store(true, Relaxed));
+        for (key, rounds) in rounds.iter().enumerate() {
+            let (talk, is_over) = (proxy.connect(), &is_over);
+            scope.spawn(move || count(talk, key, rounds, is_over));
+        }
+        let await_progress = || {
+            for rounds in &rounds {
+                let goal = rounds.load(Relaxed) + 3;
+                await_some("progress", || (rounds.load(Relaxed) > goal).then_some(()));
+            }
+        };
+        for fault in ["kill", "pause", "stop", "isolate"] {
+            await_progress();
+            let (node, moves) = (proxy.current(&addresses) + 1, proxy.count("moves_total"));
+            match fault {
+                "kill" => cluster.kill(node),
+                "pause" => cluster.pause(node),
+                "stop" => cluster.signal(node, Signal::TERM),
+                _ => cluster.others(node).into_iter().for_each(|other| {
+                    cluster.links.cut(node, other, Cut::Silent);
+                    cluster.links.cut(other, node, Cut::Silent);
+                }),
+            }
+            await_some(fault, || (proxy.count("moves_total") > moves).then_some(()));
+            await_progress();
+            match fault {
+                "pause" => cluster.resume(node),
+                "isolate" => cluster.links.heal(),
+                _ => {
+                    assert!(fault == "kill" || cluster.exit_code(node) == Some(0));
+                    cluster.start(node);
+                }
+            }
+            let ready = format!("node_ready{{address=\"{}\"}}", addresses[node - 1]);
+            await_some("the node's return", || (proxy.count(&ready) == 1).then_some(()));
+        }
+    });
+    assert_eq!((proxy.count("lost_total"), proxy.count("errors_total")), (0, 0));
+}
+
+/// Returns a value that calls a function when it is dropped.
+fn on_drop(function: impl FnMut()) -> impl Drop {
+    struct Guard<F: FnMut()>(F);
+    impl<F: FnMut()> Drop for Guard<F> {
+        fn drop(&mut self) {
+            self.0();
+        }
+    }
+    Guard(function)
+}
+
+#[test]
+fn a_request_that_no_node_answers_gets_an_error_and_its_connection_stays_open() {
+    let mut cluster = Cluster::start_new(1, &[("RAFT_CLIENT_TIMEOUT", "1s")]);
+    let proxy = Proxy::start(&[cluster.address(1)]);
+    let [mut writer, mut reader, mut worker, mut queuing] = [(); 4].map(|()| proxy.connect());
+    assert_eq!(writer.ask("select 1;incr n"), "+OK; :1");
+    assert_eq!(queuing.ask("multi;incr m"), "+OK; +QUEUED");
+    worker.send("blpop jobs 0");
+    await_some("the worker", || reader.ask("info").contains("blocked_clients:1").then_some(()));
+
+    cluster.pause(1);
+    assert_eq!(codes(&writer.ask("incr n;get n")), "-UNCERTAIN -UNCERTAIN");
+    cluster.kill(1);
+    // Only the error for a lone request may invite the client to send it again.
+    assert_eq!(codes(&writer.ask("incr n")), "-LOADING");
+    assert_eq!(codes(&reader.ask("incr n;incr n")), "-ERR -ERR");
+    assert_eq!(codes(&queuing.ask("incr m")), "-LOADING");
+
+    cluster.start(1);
+    proxy.await_ready();
+    let ask = |talk: &mut Talk, request| {
+        await_some("service", || Some(talk.ask(request)).filter(|it| !it.starts_with("-LOADING")))
+    };
+    assert_eq!(ask(&mut writer, "get n"), "1");
+    assert_eq!(codes(&ask(&mut queuing, "exec")), "-EXECABORT");
+    assert_eq!(ask(&mut reader, "rpush jobs a"), ":1");
+    assert_eq!(worker.reply(), "*2 jobs a");
+    assert_eq!(proxy.count("uncertain_total"), 2);
+}
+
+#[test]
+fn a_long_script_is_no_reason_to_move() {
+    let cluster = Cluster::start_new(3, &PATIENT);
+    let proxy = Proxy::start(&[cluster.address(1)]);
+    let (mut talk, mut subscriber) = (proxy.connect(), proxy.connect());
+    assert_eq!(subscriber.ask("subscribe news"), "*3 subscribe news :1");
+    // A script that only reads holds just this node. It grows until that takes a second.
+    for steps in (16..26).map(|power| 1 << power) {
+        let began = Instant::now();
+        assert_eq!(talk.ask(&format!("eval_ro \"for i = 1, {steps} do end return 1\" 0")), ":1");
+        if began.elapsed() > Duration::from_secs(1) {
+            break;
+        }
+    }
+    assert_eq!(talk.ask("publish news hello"), ":1");
+    assert_eq!(subscriber.reply(), "*3 message news hello");
+    assert_eq!(proxy.count("moves_total"), 0);
+}
+
+#[test]
+fn a_proxy_keeps_to_its_cluster_until_that_is_gone() {
+    let first = Cluster::start_new(1, &PATIENT);
+    let mut second = Cluster::bootstrap(1, &PATIENT);
+    let mut proxy = Proxy::start(&[first.address(1), second.address(1)]);
+    let mut talk = proxy.connect();
+    assert_eq!(talk.ask("set home first"), "+OK");
+    second.start_all();
+    let ready = format!("node_ready{{address=\"{}\"}}", second.address(1));
+    await_some("the other cluster", || (proxy.count(&ready) == 1).then_some(()));
+    assert_eq!(proxy.connect().ask("get home"), "first");
+    drop(first);
+    proxy.process.log_where(|line| line.contains("is gone"));
+    assert_eq!(talk.reply(), "closed");
+    assert_eq!(proxy.connect().ask("get home"), "$-1");
+}
+
+#[test]
+fn a_proxy_limits_its_clients_and_stops_although_one_is_blocked() {
+    let cluster = Cluster::start_new(1, &PATIENT);
+    let at = cluster.address(1);
+    let mut proxy = Proxy::launch(raft().args(["proxy", "--at", &at, "--max-clients", "2"]));
+    let [mut waiting, mut worker] = [(); 2].map(|()| proxy.connect());
+    assert_eq!(waiting.ask("ping"), "+PONG");
+    assert_eq!(proxy.connect().reply(), "-ERR max number of clients reached");
+    worker.send("blpop jobs 0");
+    await_some("the worker", || waiting.ask("info").contains("blocked_clients:1").then_some(()));
+    proxy.process.signal(Signal::TERM);
+    assert_eq!([waiting.reply(), worker.reply()], ["closed"; 2]);
+    drop((waiting, worker));
+    assert_eq!(proxy.process.exit_code(), Some(0));
+}

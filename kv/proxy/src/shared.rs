@@ -1,0 +1,122 @@
+//! What all connections of a proxy share.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use servers::net::socket::Socket;
+use tls::Connector;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::relay::Lane;
+
+/// Size of all connections' buffers from which they keep little for a move, in bytes.
+const MEMORY_BUDGET_BYTES: usize = 256 << 20;
+/// Maximum number of bytes of one read. All connections share one buffer of this size.
+const READ_BUFFER_BYTES: usize = 64 << 10;
+/// Time after which the files for TLS are read again.
+const TLS_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A node's address as it was given or learned, and as it was resolved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    pub name: Rc<str>,
+    pub address: SocketAddr,
+}
+
+/// Where connections go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// Rises when all connections must leave their node.
+    pub generation: u64,
+    /// Rises when the proxy turns to another cluster.
+    pub cluster_generation: u64,
+    /// The node to use, or why there is none.
+    pub target: Result<Target, Rc<str>>,
+    /// The error with which the nodes refuse this host, if they do.
+    pub denial: Option<Rc<str>>,
+    /// The nodes' `client.timeout`.
+    pub client_timeout: Duration,
+    /// The nodes' `client.stall`.
+    pub stall_timeout: Duration,
+    pub is_stopping: bool,
+}
+
+/// The events that the metrics count.
+#[derive(Default)]
+pub struct Counters {
+    pub accepted: u64,
+    pub rejected: u64,
+    pub moves: u64,
+    pub resumed: u64,
+    pub lost: u64,
+    pub errors: u64,
+    pub uncertain: u64,
+}
+
+pub struct Shared {
+    pub route: watch::Sender<Route>,
+    /// The highest stamp in the pulses of the current cluster.
+    pub stamp: Cell<u64>,
+    /// The lanes that no connection uses.
+    pub free_lanes: RefCell<Vec<Lane>>,
+    pub connections: Cell<usize>,
+    pub buffered_bytes: Cell<usize>,
+    pub counters: RefCell<Counters>,
+    pub read_buffer: RefCell<Box<[u8]>>,
+    connector: RefCell<Connector>,
+}
+
+impl Shared {
+    pub fn new(connector: Option<Connector>) -> Shared {
+        let route = Route {
+            generation: 0,
+            cluster_generation: 0,
+            target: Err("the proxy has reached no node".into()),
+            denial: None,
+            // Until a node tells its own, the defaults of its configuration apply.
+            client_timeout: Duration::from_millis(2_500),
+            stall_timeout: Duration::from_secs(30),
+            is_stopping: false,
+        };
+        Shared {
+            route: watch::Sender::new(route),
+            stamp: Cell::new(0),
+            free_lanes: RefCell::default(),
+            connections: Cell::new(0),
+            buffered_bytes: Cell::new(0),
+            counters: RefCell::default(),
+            read_buffer: RefCell::new(vec![0; READ_BUFFER_BYTES].into()),
+            connector: RefCell::new(connector.unwrap_or_default()),
+        }
+    }
+
+    pub fn is_short_of_memory(&self) -> bool {
+        self.buffered_bytes.get() > MEMORY_BUDGET_BYTES
+    }
+
+    /// Connects to a node, over TLS if the proxy has an authority.
+    pub async fn dial(&self, target: &Target) -> io::Result<Socket> {
+        let stream = TcpStream::connect(target.address).await?;
+        stream.set_nodelay(true)?;
+        let connector = self.connector.borrow().clone();
+        connector.connect_as_client(&target.name, stream).await
+    }
+
+    /// Reads the files for TLS again and again. Never returns.
+    pub async fn keep_tls_renewed(&self, read: fn() -> Result<Option<Connector>, String>) {
+        let mut has_warned = false;
+        loop {
+            sleep(TLS_RENEWAL_INTERVAL).await;
+            let renewed = read().map(|it| self.connector.replace(it.unwrap_or_default()));
+            if let (Err(why), false) = (&renewed, has_warned) {
+                log::warn!("keeping the previous files for TLS: {why}");
+            }
+            has_warned = renewed.is_err();
+        }
+    }
+}

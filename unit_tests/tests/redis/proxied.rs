@@ -1,0 +1,174 @@
+//! The parts of `raft proxy` that have no sockets, against a server with scripted outcomes.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use proxy::choice::{Candidate, Situation, choose};
+use proxy::relay::{Cause, Lane, Relay};
+use redis_server::proxy_protocol::{End, Pulse};
+use servers::group::api::{NodeRefusal, Outcome};
+
+use crate::resp_server::{Open, Random, open};
+
+const STAMP: u64 = 1;
+
+fn relay() -> Relay {
+    static LANES: AtomicU64 = AtomicU64::new(0);
+    let token = u128::from(LANES.fetch_add(1, Ordering::Relaxed)).to_le_bytes();
+    Relay::new(1, "127.0.0.1:1".parse().unwrap(), Lane::new(token))
+}
+
+/// Runs a stay until all requests are answered, or the node ends it.
+fn stay(relay: &mut Relay, server: &Open, stamp: u64) -> Option<End> {
+    let (mut socket, mut buffer) = (server.connect().stream, vec![0; 1 << 16]);
+    relay.begin_stay(stamp, Duration::ZERO);
+    while relay.is_waiting() {
+        relay.frame_input(stamp);
+        socket.write_all(&std::mem::take(&mut relay.to_node)).unwrap();
+        let count = socket.read(&mut buffer).unwrap();
+        assert!(count > 0, "the stay has ended without a reason");
+        if let Some(end) = relay.on_frames(&buffer[..count], stamp).unwrap() {
+            return Some(end);
+        }
+    }
+    None
+}
+
+/// Takes the output, and returns the first word of each line.
+fn codes(relay: &mut Relay) -> String {
+    let output = String::from_utf8_lossy(relay.output()).into_owned();
+    relay.consume_output(output.len());
+    Vec::from_iter(output.lines().filter_map(|line| line.split(' ').next())).join(" ")
+}
+
+#[test]
+fn a_node_leaves_its_own_failures_to_the_proxy_and_passes_on_those_of_the_cluster() {
+    let no_leader = Outcome::NoLeader { waited: 0, heard: 1, members: 3 };
+    for (outcome, end, reply) in [
+        (Outcome::Stopped, Some(End::Refused("node is stopping".into())), ""),
+        (
+            Outcome::Refused(NodeRefusal::NotAMember),
+            Some(End::Refused("this node is no member of the cluster".into())),
+            "",
+        ),
+        (Outcome::Uncertain { position: None }, Some(End::Interrupted), ""),
+        (Outcome::Busy, None, "-TRYAGAIN"),
+        (no_leader, None, "-CLUSTERDOWN"),
+    ] {
+        let (server, mut relay) = (open(|_| ()), relay());
+        server.script.outcomes.lock().unwrap().push_back(outcome);
+        relay.on_input(b"incr n\n");
+        assert_eq!((stay(&mut relay, &server, STAMP), &codes(&mut relay)[..]), (end, reply));
+    }
+}
+
+#[test]
+fn after_errors_of_the_proxy_no_request_runs_without_those_that_it_depends_on() {
+    for (refused, later, replies) in [
+        ("select 1", "incr n", "-ERR"),
+        ("multi\nincr n", "incr n\nexec", "+QUEUED -EXECABORT"),
+        ("multi\nincr n\nexec", "incr n", ":1"),
+        ("watch n", "multi\nincr n\nexec", "+OK +QUEUED *-1"),
+        ("watch n\nunwatch", "multi\nincr n\nexec", "+OK +QUEUED *1 :1"),
+    ] {
+        let (server, mut relay) = (open(|_| ()), relay());
+        relay.on_input(refused.as_bytes());
+        relay.on_input(b"\n");
+        assert_eq!(relay.give_up(Cause::Unavailable("down")), (refused.lines().count() as u64, 0));
+        codes(&mut relay);
+        relay.on_input(format!("{later}\n").as_bytes());
+        assert_eq!((stay(&mut relay, &server, STAMP), &codes(&mut relay)[..]), (None, replies));
+    }
+}
+
+#[test]
+fn a_connection_cannot_move_without_records_or_after_its_input_was_dropped() {
+    let server = open(|_| ());
+    for (stamp, max_held, can_move) in [(STAMP, 1_000, true), (0, 1_000, false), (STAMP, 10, false)]
+    {
+        let mut relay = relay();
+        relay.max_held = max_held;
+        relay.on_input(b"multi\nincr counter\n");
+        assert_eq!(stay(&mut relay, &server, stamp), None);
+        assert_eq!((relay.end_stay(), &codes(&mut relay)[..]), (can_move, "+OK +QUEUED"));
+    }
+}
+
+#[test]
+fn damaged_frames_harm_neither_side() {
+    let (server, mut random) = (open(|_| ()), Random(144));
+    for _ in 0..300 {
+        let mut relay = relay();
+        relay.on_input(b"client setname a\nselect 1\nwatch w\nmulti\nincr n\n");
+        assert_eq!(stay(&mut relay, &server, STAMP), None);
+        assert!(relay.end_stay());
+        relay.on_input(b"exec\n");
+        relay.begin_stay(STAMP, Duration::ZERO);
+        let mut damage = |bytes: &mut [u8]| {
+            for _ in 0..random.below(3).min(bytes.len()) {
+                bytes[random.below(bytes.len())] = random.below(256) as u8;
+            }
+        };
+        let (mut socket, mut answer) = (server.connect().stream, Vec::new());
+        damage(&mut relay.to_node);
+        _ = exchange(&mut socket, &relay.to_node, &mut answer);
+        damage(&mut answer);
+        _ = relay.on_frames(&answer, STAMP);
+        if relay.end_stay() {
+            relay.give_up(Cause::Closing);
+        }
+    }
+    assert_eq!(server.connect().text("ping"), "+PONG\r\n");
+}
+
+fn exchange(socket: &mut TcpStream, bytes: &[u8], answer: &mut Vec<u8>) -> std::io::Result<usize> {
+    socket.write_all(bytes)?;
+    socket.shutdown(Shutdown::Write)?;
+    socket.read_to_end(answer)
+}
+
+/// Each word describes a node by letters: `c`urrent, `r`eady, `l`eader, `j`ust changed, `w`itness,
+/// `s`tandby, `f`ull, `o`ther cluster, `u`ntrusted.
+#[test]
+fn the_proxy_prefers_the_leader_and_moves_only_for_a_reason() {
+    let serving = Situation { cluster: Some(1), unserved_for: Duration::ZERO, has_clients: true };
+    let idle = Situation { has_clients: false, ..serving };
+    let starting = Situation { cluster: None, ..serving };
+    let later = |situation| Situation { unserved_for: Duration::from_secs(5), ..situation };
+    for (nodes, situation, chosen) in [
+        ("r rl r", serving, Some(1)),
+        ("rs r rlf", serving, Some(1)),
+        ("cr rl", serving, Some(0)),
+        ("cr rl", idle, Some(1)),
+        ("c - -", serving, Some(0)),
+        ("c rlj", serving, Some(0)),
+        ("cj rl", serving, Some(0)),
+        ("c rl", serving, Some(1)),
+        ("rw -", serving, Some(1)),
+        ("rw rlo", serving, None),
+        ("c rlo", later(serving), Some(1)),
+        ("c rlou", later(serving), Some(0)),
+        ("r r", starting, None),
+        ("r rl", starting, Some(1)),
+        ("- r", later(starting), Some(1)),
+    ] {
+        let pulses = Vec::from_iter(nodes.split(' ').map(|node| Pulse {
+            cluster: if node.contains('o') { 2 } else { 1 },
+            is_ready: node.contains('r'),
+            is_leader: node.contains('l'),
+            is_voter: !node.contains('s'),
+            holds_data: !node.contains('w'),
+            has_room: !node.contains('f'),
+            ..Pulse::default()
+        }));
+        let candidates = nodes.split(' ').zip(&pulses).map(|(node, pulse)| Candidate {
+            pulse,
+            unchanged_for: Duration::from_millis(if node.contains('j') { 100 } else { 300 }),
+            is_current: node.contains('c'),
+            is_trusted: !node.contains('u'),
+        });
+        assert_eq!(choose(&Vec::from_iter(candidates), situation), chosen, "{nodes}");
+    }
+}
