@@ -130,7 +130,7 @@ class Hosts(Site):
         self.assertNotEqual(attempt("nsenter", "-a", "-t", self.inits["b"], "pidof", "raft").returncode, 0)
 
     def check_restoring(self, login: str, pin: str) -> None:
-        restore, from_s3 = (block("restoring.md", text) for text in ("sudo raft restore", "systemd-run"))
+        restore, from_s3 = (block("disasters.md", text) for text in ("sudo raft restore monday.raft &&", "systemd-run"))
         some_keys = block("backups.md", "import monday.raft")
         self.on("a", "cp /var/lib/raft-backups/*.raft monday.raft")
         self.on("a", login + "raft cli set mistake 1")

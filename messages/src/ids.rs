@@ -137,3 +137,12 @@ impl fmt::Display for LogPosition {
         write!(f, "{}@{}", self.index, self.term)
     }
 }
+
+/// Returns the FNV-1a hash of the words, each ended by a zero. Ids follow from it, so it must be the same on every machine
+/// and in every version.
+pub fn hash_words<'a>(words: impl Iterator<Item = &'a str>) -> u64 {
+    let bytes = words.flat_map(|word| word.bytes().chain([0]));
+    bytes.fold(0xCBF2_9CE4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01B3)
+    })
+}

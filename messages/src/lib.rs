@@ -45,7 +45,7 @@ pub use envelope::{
 pub use error::DecodeError;
 pub use ids::{
     Boot, ClusterId, CommandNumber, GroupId, LogIndex, LogPosition, LogTime, NodeId, Round,
-    SessionId, Term,
+    SessionId, Term, hash_words,
 };
 pub use kind::{MembersByKind, NodeKind};
 pub use level::Level;
@@ -55,6 +55,6 @@ pub use message::{
     Message, PreVote, PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote,
     RequestVoteReply, SnapshotReply, TermStart, Trust, WrongClock,
 };
-pub use roles::{MemberRoles, Supersession, WitnessDiskBudget};
+pub use roles::{Mandate, MemberRoles, Supersession, WitnessDiskBudget};
 pub use sites::{Sites, site_votes, with_absent_hosts};
 pub use snapshot::{FenceRecord, SnapshotMeta, SnapshotPart, SnapshotPartReply};

@@ -21,21 +21,34 @@ pub struct MemberRoles {
     /// acts as a standby while it is a learner. It keeps the mark while it is a voter, so that a
     /// takeover by the second site, and its rollback, change nothing but the membership.
     pub standbys: BTreeSet<NodeId>,
-    /// The ids of earlier clusters that this cluster has replaced, as in a forced takeover. Their
-    /// nodes must stop.
+    /// The ids of earlier clusters; see [`MemberRoles::predecessors`].
     pub superseded: BTreeSet<ClusterId>,
     /// If the cluster began with a takeover or a restore, the hosts at [both sites](crate::sites),
     /// including those that are not members yet. A member's role overrules this.
     pub sites: Sites,
-    /// For each superseded cluster that a restore has only inherited, the clusters that took its
-    /// place. This cluster has itself taken the place of the other superseded ones.
+    /// The superseded clusters that version 0.6.0 has only copied from the source of a restore.
     pub inherited: BTreeSet<Supersession>,
+    /// The mandate with which the cluster began, if its epoch is above 0.
+    pub mandate: Mandate,
 }
 
-/// Records that an operator has told one cluster to take the place of another.
+/// An operator's choice of the cluster that serves. Of two mandates of one service, the greater is
+/// the later one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Mandate {
+    /// 0 for the first cluster of a service. A restore in place adds 1, and a command that replaces
+    /// absent hosts takes the clock, in microseconds since 1970.
+    pub epoch: u64,
+    /// The chosen cluster.
+    pub cluster: ClusterId,
+    /// The id of the service's first cluster.
+    pub service: ClusterId,
+}
+
+/// A cluster, and the one that took its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Supersession {
-    /// The cluster that must stop.
+    /// The earlier cluster.
     pub old: ClusterId,
     /// The cluster that took its place.
     pub successor: ClusterId,
@@ -55,29 +68,18 @@ pub struct WitnessDiskBudget {
     pub abandon_after: u64,
 }
 
-impl Supersession {
-    /// Returns the `superseded` clusters whose place a cluster has taken itself.
-    pub fn not_inherited(
-        superseded: &BTreeSet<ClusterId>,
-        inherited: &BTreeSet<Supersession>,
-    ) -> BTreeSet<ClusterId> {
-        superseded - &inherited.iter().map(|it| it.old).collect()
-    }
-}
-
 impl MemberRoles {
     /// Returns the approximate encoded size in bytes.
     pub fn size(&self) -> usize {
         let nodes = self.witnesses.len() + self.abandoned.len() + self.standbys.len();
         let names: usize = self.sites.iter().flatten().map(|name| name.len() + 2).sum();
-        9 * (nodes + self.superseded.len()) + 19 * self.inherited.len() + names
+        let mandate = if self.mandate.epoch > 0 { 28 } else { 0 };
+        9 * (nodes + self.superseded.len()) + 19 * self.inherited.len() + names + mandate
     }
 
-    /// Returns what a restore inherits from the state of `cluster`, which has these roles.
-    pub fn supersessions(&self, cluster: ClusterId) -> BTreeSet<Supersession> {
-        let own = Supersession::not_inherited(&self.superseded, &self.inherited);
-        let own = own.into_iter().map(|old| Supersession { old, successor: cluster });
-        own.chain(self.inherited.iter().copied()).collect()
+    /// Returns the clusters whose place this one has taken.
+    pub fn predecessors(&self) -> BTreeSet<ClusterId> {
+        &self.superseded - &self.inherited.iter().map(|it| it.old).collect()
     }
 
     /// Returns whether `node` is a witness, a standby or an ordinary data node in the membership

@@ -14,6 +14,7 @@ import sys
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 
 from gaps.programs import CLIENTS, GAPS, Client
 from jobs.programs import JOBS, QUEUES, Queue
@@ -122,7 +123,7 @@ def play(raft: str, network: RoutedNetwork, setup: str, faults: list[str], names
             with failed(fault, victim, network):
                 since = time.monotonic()
                 run.supervise(FAULT_SECONDS)
-                holds_within(lambda since=since: run.works(since), PATIENCE - FAULT_SECONDS)
+                holds_within(partial(run.works, since), PATIENCE - FAULT_SECONDS)
                 for client in run.clients.values():
                     client.is_stuck |= not client.works(since)
         leader = servers.leader()

@@ -28,7 +28,8 @@ LOADS = [
     ("SET", 50, 16, 300_000),
     ("GET and SET in turn", 1, 0, 300_000),
 ]
-IDLE_CONNECTIONS = 10_000
+# Each takes two descriptors in the proxy.
+IDLE_CONNECTIONS = min(10_000, resource.getrlimit(resource.RLIMIT_NOFILE)[1] // 2 - 100)
 
 
 def rate(server: Server, command: str, clients: int, depth: int, count: int) -> float:

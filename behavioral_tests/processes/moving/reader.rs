@@ -227,7 +227,10 @@ fn nothing_is_written_of_a_bad_file_and_what_is_left_out_is_told() {
         Restored::of(1, &file, |it| it.args(["--drop", "databases", "--keys", "[a]"]));
     let said = done(&restored.output);
     assert!(said.contains(": 1 key; 1 more had expired\nno users: "), "{said}");
-    assert!(said.contains("\ndropped (databases): key \"d\" of database 16\ncreated "), "{said}");
+    assert!(
+        said.contains("\ndropped (databases): key \"d\" of database 16\nthis is a copy"),
+        "{said}"
+    );
     assert_eq!(ask(&mut restored.start(1), &["incr", "a"]), Reply::Integer(2));
 }
 

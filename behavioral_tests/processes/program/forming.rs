@@ -400,13 +400,16 @@ fn hosts_that_have_restored_one_backup_do_not_serve_side_by_side() {
 #[ignore = "slow"]
 fn the_password_changes_without_an_outage() {
     let site = Site::new();
-    let ([mut a, _b, _c], _) = site.bootstrap();
+    let (mut nodes, _) = site.bootstrap();
     done(&site.run(0, &["cli", "acl", "setuser", "default", ">new"]));
     let get = |password| site.run(0, &["cli", "-a", password, "get", "kept"]);
     assert_eq!([done(&get("hush")), done(&get("new"))], ["yes\n", "yes\n"]);
-    a.kill();
-    let _a = site.start(0, &[("RAFT_CLIENT_PASSWORD", "new")]);
-    site.awaits(0, &["cli", "-a", "new", "get", "kept"], |value| value == "yes\n");
+    for (node, process) in nodes.iter_mut().enumerate() {
+        process.kill();
+        *process = site.start(node, &[("RAFT_CLIENT_PASSWORD", "new")]);
+        site.awaits(node, &["cli", "-a", "new", "get", "kept"], |value| value == "yes\n");
+    }
+    await_some("the former password ends", || (!get("hush").status.success()).then_some(()));
     failed(&get("hush"), 1, "WRONGPASS");
 }
 

@@ -45,6 +45,8 @@ pub enum Standing {
     Member,
     /// It voted before a forced takeover, and has not returned yet.
     Lost,
+    /// It runs a staging copy, which the application does not use.
+    Staging,
     /// It is gone for good.
     Retired,
 }
@@ -313,13 +315,15 @@ impl<'a> Deployment<'a> {
         let [config, log] = [config, "node.log"].map(|file| directory.join(file));
         let (address, program) = (self.claim_address()?, self.setup.program.clone());
         self.note(format_args!("host {number} is {name} at {address}, a {role:?}"));
+        let voters = self.members_where(|host| host.role == Role::Voter);
+        let are_sites_swapped = voters.iter().any(|host| self[*host].standby_setting);
         self.hosts.push(Host {
             node: Node::new(number, name, address, program, config, log),
             directory,
             role,
             standing: Standing::Member,
             is_listed: true,
-            standby_setting: role == Role::Standby,
+            standby_setting: role != Role::Witness && (role == Role::Standby) != are_sites_swapped,
             pinned_id: self.id_to_pin(),
             is_empty: true,
             has_lost_disk: false,
@@ -407,7 +411,8 @@ impl<'a> Deployment<'a> {
     /// Gives the application the address of every data node that runs, of whichever cluster. It thus
     /// notices if two clusters serve.
     fn update_application(&self) {
-        let hosts = self.hosts_where(|host| host.is_up() && host.has_data());
+        let hosts =
+            self.hosts_where(|it| it.is_up() && it.has_data() && it.standing != Standing::Staging);
         self.application.set_addresses(hosts.into_iter().map(|host| self.address(host)).collect());
     }
 }

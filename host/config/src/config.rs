@@ -148,6 +148,8 @@ pub struct Config {
     pub witness: bool,
     /// The value of `node.standby`, which is checked against the former once all keys are read.
     pub standby: bool,
+    /// Whether the node is a standby, if a takeover has decided that.
+    pub overruled_standby: Option<bool>,
     /// A witness's budget, in bytes.
     pub witness_log: u64,
     /// The time after which a data node may be abandoned once that budget is used up.
@@ -207,6 +209,7 @@ impl Default for Config {
             is_standalone: false,
             witness: false,
             standby: false,
+            overruled_standby: None,
             witness_log: WITNESS_LOG,
             abandon_after: None,
         }
@@ -236,7 +239,7 @@ impl Config {
 
     /// Returns the kind of node that the settings ask for.
     pub fn kind(&self) -> NodeKind {
-        match (self.witness, self.standby) {
+        match (self.witness, self.overruled_standby.unwrap_or(self.standby)) {
             (true, _) => NodeKind::Witness,
             (false, true) => NodeKind::Standby,
             (false, false) => NodeKind::Data,
@@ -245,7 +248,8 @@ impl Config {
 
     /// Overrules the configured kind, as a takeover does.
     pub fn set_kind(&mut self, kind: NodeKind) {
-        (self.witness, self.standby) = (kind == NodeKind::Witness, kind == NodeKind::Standby);
+        self.witness = kind == NodeKind::Witness;
+        self.overruled_standby = Some(kind == NodeKind::Standby);
     }
 
     /// Returns the id of the cluster, if it is stated.

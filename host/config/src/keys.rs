@@ -71,7 +71,7 @@ pub static KEYS: &[Key] = &[
         name: "node.standby",
         short: "standby",
         required: false,
-        comment: "whether this node joins as a standby: a copy at a second site that does not vote",
+        comment: "whether this host is at the second site, whose nodes do not vote until they take over",
         read: |config, value| set(&mut config.standby, yes_or_no(value)),
         show: |config| config.standby.to_string(),
     },

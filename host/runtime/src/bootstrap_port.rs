@@ -19,7 +19,7 @@ use admin::{Dialer, Reply, Unanswered};
 use config::Password;
 use console::exit::Failure;
 use console::text;
-use messages::{ClusterId, Level, NodeId, NodeKind, Supersession};
+use messages::{ClusterId, Level, NodeId, NodeKind};
 use serde::{Deserialize, Serialize};
 use servers::lifecycle::HostAnswer;
 use servers::lifecycle::bootstrap::Offer;
@@ -28,6 +28,7 @@ use servers::net::socket::Encryption;
 use servers::os::log;
 use servers::os::threads::{named, spawn_when_possible};
 use servers::storage::application::Application;
+use succession::Claim;
 use tokio::runtime;
 use tokio::sync::watch;
 
@@ -55,8 +56,9 @@ struct Written {
     witness: bool,
     #[serde(default)]
     standby: bool,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    inherited: Vec<[u64; 2]>,
+    /// The epoch, the service and the predecessors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    claim: Option<(u64, u64, Vec<u64>)>,
 }
 
 /// Asks a host for its report or offer. Those of another application never reach the lifecycle.
@@ -104,7 +106,7 @@ fn offer_in(json: &[u8]) -> Option<Offer> {
         restores,
         witness,
         standby,
-        inherited,
+        claim,
         ..
     } = serde_json::from_slice(json).ok()?;
     let (level, ticket, seen) = (Level(level), NodeId(ticket), seen.map(ClusterId));
@@ -113,9 +115,10 @@ fn offer_in(json: &[u8]) -> Option<Offer> {
         (false, true) => NodeKind::Standby,
         (false, false) => NodeKind::Data,
     };
-    let inherited = inherited.into_iter().map(|ids| ids.map(ClusterId));
-    let inherited = inherited.map(|[old, successor]| Supersession { old, successor }).collect();
-    Some(Offer { name, members, level, ticket, seen, objection, restores, kind, inherited })
+    let (epoch, service, predecessors) = claim.unwrap_or_default();
+    let predecessors = predecessors.into_iter().map(ClusterId).collect();
+    let claim = Claim { epoch, service: ClusterId(service), predecessors };
+    Some(Offer { name, members, level, ticket, seen, objection, restores, kind, claim })
 }
 
 struct Replies {
@@ -125,7 +128,7 @@ struct Replies {
 
 impl Replies {
     fn new(application: &Application, offer: &Offer, why: &str) -> Replies {
-        let Offer { name, members, level, ticket, seen, objection, restores, kind, inherited } =
+        let Offer { name, members, level, ticket, seen, objection, restores, kind, claim } =
             offer.clone();
         let (level, ticket, seen) = (level.0, ticket.0, seen.map(|cluster| cluster.0));
         let application = application.name().map(str::to_owned);
@@ -140,7 +143,9 @@ impl Replies {
             application,
             witness: kind == NodeKind::Witness,
             standby: kind == NodeKind::Standby,
-            inherited: inherited.iter().map(|it| [it.old.0, it.successor.0]).collect(),
+            claim: (claim.epoch > 0).then(|| {
+                (claim.epoch, claim.service.0, claim.predecessors.iter().map(|it| it.0).collect())
+            }),
         });
         let json = json.expect("strings and numbers only");
         Replies {

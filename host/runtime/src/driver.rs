@@ -16,7 +16,6 @@ use config::tls::Mode;
 use console::exit::{self, Failure};
 use console::text;
 use servers::lifecycle::bootstrap::Offer;
-use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{
     self, Action, Directory, ExitReason, HostAnswer, Lifecycle, LifecycleEvent, LifecycleStatus,
     ListedHost, Origin, REPLACEMENT_INTERVAL, Report, StartParameters, creation, directory,
@@ -27,6 +26,7 @@ use servers::os::clock;
 use servers::os::log;
 use servers::storage::application::{self, Application};
 use servers::storage::{self, DirectoryDisk, Disk, OpenError, Options};
+use succession::Plan;
 use tokio::sync::{mpsc, watch};
 
 use crate::bootstrap_port::{self, BootstrapPort};
@@ -232,15 +232,15 @@ impl<S: Service> Driver<S> {
                 let peers = self.peer_ports(&address, report.as_ref());
                 self.in_background(move || {
                     let answer = bootstrap_port::ask(&dialer, &own, &address, timeout);
-                    let successor = report
+                    let proven = report
                         .filter(|own| answer.may_hide_successor(own.cluster, has_secret))
                         .zip(successions)
                         .and_then(|(own, successions)| {
                             peers
                                 .iter()
-                                .find_map(|(name, peer)| successions.find(name, peer, own.cluster))
+                                .find_map(|(name, peer)| successions.find(name, peer, &own.lineage))
                         });
-                    let answer = successor.map_or(answer, HostAnswer::Successor);
+                    let answer = proven.map_or(answer, HostAnswer::Notice);
                     LifecycleEvent::Answer { round, address, answer }
                 });
             }
@@ -289,10 +289,10 @@ impl<S: Service> Driver<S> {
                 });
             }
             Action::Publish(lifecycle_status) => {
-                if let (Some(successions), Some(lineage)) =
-                    (&self.settings.security.successions, &lifecycle_status.lineage)
+                if let (Some(successions), Some(notices)) =
+                    (&self.settings.security.successions, &lifecycle_status.notices)
                 {
-                    successions.announce(&self.settings.config.data, lineage);
+                    successions.announce(&self.settings.config.data, notices);
                 }
                 self.lifecycle_status.send_replace(lifecycle_status);
             }
@@ -325,9 +325,7 @@ impl<S: Service> Driver<S> {
                     cluster.0
                 );
             }
-            Action::Supersede { address, cluster, successor } => {
-                self.supersede(address, cluster, successor);
-            }
+            Action::Tell(address, request) => self.tell(address, request),
             Action::Log(level, line) => {
                 log::log!(level, "{line}");
                 if self.bootstrap_port.is_some() {
@@ -442,9 +440,8 @@ impl<S: Service> Driver<S> {
         let node = self.node.as_ref()?;
         let names = node_settings::names(&self.settings.config, node.identity());
         let (status, check) = node.mailbox().published().checked_status();
-        let takeover =
-            self.lifecycle.settings().takeover_state.summary(names.cluster, status.last.index);
-        Some(Report { takeover, ..admin::protocol::report::own(&names, &status, check) })
+        let takeover_state = &self.lifecycle.settings().takeover_state;
+        Some(admin::protocol::report::own(&names, &status, check, takeover_state))
     }
 }
 

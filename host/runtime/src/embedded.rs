@@ -14,7 +14,6 @@ use messages::{NodeKind, Term};
 use servers::group::outcomes::Program;
 use servers::group::server::ServerSettings;
 use servers::group::status::Leadership;
-use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, LifecycleStatus, StartParameters};
 use servers::net::listen::BoundAddress;
 use servers::node::mailbox::Mailbox;
@@ -25,6 +24,7 @@ use servers::os::threads::Interrupt;
 use servers::storage::OpenError;
 use servers::storage::application::Application;
 use states::Role;
+use succession::Plan;
 use tokio::sync::watch;
 use tokio::task::spawn_local;
 

@@ -4,8 +4,8 @@
 //! - [`Driver`] performs what the [lifecycle](servers::lifecycle) decides, and has a [`Service`]
 //!   start each incarnation; `bootstrap_port` answers until there is a cluster;
 //! - a [`RestoreSource`] has the state with which a restored cluster begins; [`takeover`] has the
-//!   files of a forced takeover, `uploads` those of a restore or a recovery, and `succession` proves
-//!   a successor to nodes with outdated credentials;
+//!   files of a forced takeover, `uploads` those of a restore or a recovery, and `notices` proves
+//!   a mandate to nodes with outdated credentials;
 //! - [`node_settings`] turns a configuration into the settings of a node; [`ports`], [`memory_limit`] and
 //!   [`Security`] are what it needs of its host;
 //! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it;
@@ -24,12 +24,12 @@ mod handle;
 mod hashing_budget;
 pub mod memory_limit;
 pub mod node_settings;
+#[cfg(feature = "tls")]
+mod notices;
 pub mod ports;
 mod restore;
 mod security;
 pub mod stopping_nodes;
-#[cfg(feature = "tls")]
-mod succession;
 pub mod takeover;
 mod uploads;
 mod witness_machine;

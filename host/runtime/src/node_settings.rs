@@ -104,6 +104,7 @@ pub fn admin_settings(
         listed: config.members.len(),
         is_standalone: config.is_standalone,
         kind: config.kind(),
+        is_at_standby_site: config.standby,
         takeover,
         locks: admin::protocol::protection::of(config),
         agreed: config::agreement::values(config, application.name().is_some()),

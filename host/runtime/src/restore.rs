@@ -12,7 +12,6 @@ use messages::{Boot, ClusterId, Level, SnapshotMeta};
 use servers::group::apply::sessions::Sessions;
 use servers::group::outcomes::Program;
 use servers::group::snapshots::{self, all_chunks, version_in};
-use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, bootstrap, creation, offline_replay};
 use servers::machine::{Chunks, StateMachine};
 use servers::os::log;
@@ -20,6 +19,7 @@ use servers::storage::application::{self, Application};
 use servers::storage::backup::{self, StandaloneFile};
 use servers::storage::format::snapshot::Reader;
 use servers::storage::{self, DirectoryDisk, Identity, OpenError, Superblock};
+use succession::Plan;
 
 use crate::boxed_machine::BoxedMachine;
 use crate::embedded::Cause;
@@ -151,7 +151,7 @@ pub(crate) fn of_backup(
         let is_same = reader.cluster() == cluster && *reader.meta() == offered;
         let error = (!is_same).then(|| io::Error::other("it has changed since the node started"));
         let chunks = &mut Copying { reader, error };
-        creation::create_restored_application(disk, identity, &offered, chunks, cluster)
+        creation::create_restored_application(disk, identity, &offered, chunks)
             .inspect(|()| admin::server::audit::restored(offered.position.index))
     };
     Ok((cluster, meta, Box::new(restore)))
@@ -218,7 +218,7 @@ pub(crate) fn of_survivor(
         let (meta, chunks) = (&found.meta, &mut *chunks);
         match purpose {
             Purpose::Recovery => {
-                creation::create_restored_application(disk, identity, meta, chunks, cluster)
+                creation::create_restored_application(disk, identity, meta, chunks)
             }
             Purpose::Takeover(plan) => {
                 creation::create_successor(disk, identity, meta, chunks, (cluster, plan.as_deref()))

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use admin::{Certificates, Dialer};
 use config::Config;
 use console::exit::{self, Failure};
-use messages::ClusterId;
-use servers::lifecycle::Lineage;
+use messages::Mandate;
+use servers::lifecycle::Notices;
 use servers::net::socket::Encryption;
 use servers::os::pool::Pool;
 use servers::transport::StrayCallListener;
+use succession::Lineage;
 
 /// How a node protects its connections.
 #[derive(Clone)]
@@ -33,12 +34,11 @@ pub struct Security {
 
 /// Proves a takeover between nodes that refuse each other's credentials. Its methods block.
 pub(crate) trait Successions: Send + Sync {
-    /// Prepares the proof in a data directory, and gives it to the superseded clusters that ask.
-    fn announce(&self, data: &Path, lineage: &Lineage);
+    /// Prepares the proof in a data directory, and gives it to the clusters that ask.
+    fn announce(&self, data: &Path, notices: &Notices);
 
-    /// Returns the successor of the cluster `own`, if the host with this name and address for peers
-    /// proves that it runs one.
-    fn find(&self, name: &str, peer: &str, own: ClusterId) -> Option<ClusterId>;
+    /// Returns the mandate of this service that the host with this name and address for peers proves.
+    fn find(&self, name: &str, peer: &str, own: &Lineage) -> Option<Mandate>;
 }
 
 impl Security {

@@ -1,4 +1,4 @@
-//! The files of a [forced takeover](servers::lifecycle::takeover): its takeover state, and the
+//! The files of a [forced takeover](succession): its takeover state, and the
 //! quarantined files from which a successor begins or to which a node returns.
 
 use std::fs;
@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use admin::protocol::takeover::Recorded;
 use console::exit::{self, Failure};
 use messages::{ClusterId, LogPosition};
-use servers::lifecycle::takeover::{Stage, Succession, TakeoverState};
 use servers::storage::{self, DirectoryDisk, Superblock};
+use succession::{Stage, Succession, TakeoverState};
 
 const FILE: &str = "takeover";
 

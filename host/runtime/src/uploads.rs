@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use admin::protocol::report;
 use console::exit::Failure;
-use servers::lifecycle::takeover::{Stage, TakeoverState};
 use servers::storage;
+use succession::{Stage, TakeoverState};
 
 /// Begins the name of a verified backup. As a hidden file, it prevents no bootstrap.
 const VERIFIED: &str = ".upload-";

@@ -1,14 +1,14 @@
 //! TLS at the ports of a node. Files are read, and handshakes accepted, on a thread of their own: a
 //! thousand clients that connect at once must not delay a heartbeat.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::Config;
 use config::tls::Mode;
-use messages::ClusterId;
+use messages::{ClusterId, Mandate};
 use servers::net::socket::Encryption;
 use servers::os::log;
 use servers::os::threads::Threads;
@@ -20,7 +20,7 @@ use crate::credentials::{Credentials, Files};
 use crate::expiry::{self, End};
 use crate::port::Port;
 use crate::secret::Key;
-use crate::succession::{Credential, Keyring, Notices};
+use crate::succession::{Credential, Form, Keyring, Notices};
 use crate::{ANY_NODE, Connector};
 
 /// Interval at which the files are read again.
@@ -119,31 +119,42 @@ impl NodeTls {
         }
     }
 
-    /// Endorses a keyring with the node's present credentials, and from now on proves with it to the
-    /// `superseded` clusters which successor each has.
+    /// Endorses a keyring with the node's present credentials, and from now on proves the mandate with
+    /// it to the clusters in `audience`.
     pub fn announce(
         &self,
         keyring: &mut Keyring,
         own: ClusterId,
-        superseded: &BTreeMap<ClusterId, ClusterId>,
+        audience: &BTreeSet<ClusterId>,
+        mandate: Option<Mandate>,
     ) {
         let secrets = self.keys.iter().flatten().cloned().map(Credential::Secret);
         for credential in secrets.chain(self.certificate()) {
-            keyring.endorse(&credential, own, &superseded.keys().copied().collect());
+            keyring.endorse(&credential, own, audience);
         }
-        self.peers.notices.iter().for_each(|notices| notices.set(keyring, superseded));
+        self.peers.notices.iter().for_each(|notices| notices.set(keyring, audience, mandate));
     }
 
-    /// Asks a member's port for peers which cluster has superseded `own`. Returns an answer only if
-    /// the host has once had this node's secret, or without one, that member's certificate.
-    pub fn ask_for_successor(
+    /// Asks a member's port for peers for the mandate that concerns this node's cluster, or else its
+    /// service. Returns an answer only if the host has once had this node's secret, or without one,
+    /// that member's certificate.
+    pub fn ask_for_mandate(
         &self,
-        socket: TcpStream,
+        connect: impl Fn() -> Option<TcpStream>,
         member: &str,
-        own: ClusterId,
-    ) -> Option<ClusterId> {
-        let secret = self.keys[0].clone().map(Credential::Secret);
-        secret.or_else(|| self.certificate())?.ask(socket, member, own)
+        [own, service]: [ClusterId; 2],
+    ) -> Option<Mandate> {
+        let credential =
+            self.keys[0].clone().map(Credential::Secret).or_else(|| self.certificate())?;
+        let of_service = (service != own).then_some((service, Form::Mandate));
+        for (known, form) in
+            [(own, Form::Mandate)].into_iter().chain(of_service).chain([(own, Form::Successor)])
+        {
+            if let Some(mandate) = credential.ask(connect()?, member, known, form) {
+                return Some(mandate);
+            }
+        }
+        None
     }
 
     fn certificate(&self) -> Option<Credential> {

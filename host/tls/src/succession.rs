@@ -2,14 +2,14 @@
 //! share a secret or a CA. Specified in `docs/internals/wire.md`. Must never store an old credential.
 //!
 //! A node has a key of its own, which serves no other purpose. With each credential that it runs
-//! with, it signs an *endorsement* of that key. A *notice* names the successor, is signed by the key,
+//! with, it signs an *endorsement* of that key. A *notice* states a mandate, is signed by the key,
 //! and includes the endorsement that the asking node can check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex};
 
-use messages::ClusterId;
+use messages::{ClusterId, Mandate};
 use ring::rand::{SystemRandom, generate};
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use rustls::pki_types::CertificateDer;
@@ -27,6 +27,14 @@ const LONGEST_NOTICE: u64 = 64 << 10;
 
 /// The id of a cluster, and the fingerprint of a secret or zeros for a certificate.
 type Subject = [u8; 16];
+
+/// What a notice states.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Form {
+    Mandate,
+    /// Only the chosen cluster, as version 0.6.0 asks and answers.
+    Successor,
+}
 
 /// What a node proves to its peers.
 pub(crate) enum Credential {
@@ -79,26 +87,46 @@ impl Credential {
         }
     }
 
-    /// Asks a member's port for peers which cluster has superseded `own`. Returns only a proven answer.
+    /// Asks a member's port for peers for the mandate of the service that `known` belongs to. Returns
+    /// only a proven answer.
     pub fn ask(
         &self,
         mut port: impl Read + Write,
         member: &str,
-        own: ClusterId,
-    ) -> Option<ClusterId> {
-        port.write_all(&[&[REQUEST][..], &self.subject(own)].concat()).ok()?;
+        known: ClusterId,
+        form: Form,
+    ) -> Option<Mandate> {
+        port.write_all(&[&[REQUEST][..], &form.request(self.subject(known))].concat()).ok()?;
         let mut notice = Vec::new();
         port.take(LONGEST_NOTICE).read_to_end(&mut notice).ok()?;
-        self.check(&notice, member, own)
+        self.check(&notice, member, known)
     }
 
-    fn check(&self, notice: &[u8], member: &str, own: ClusterId) -> Option<ClusterId> {
+    fn check(&self, notice: &[u8], member: &str, known: ClusterId) -> Option<Mandate> {
         let parts = split(notice)?;
-        let ([successor, signature, key, endorsement], chain) = parts.split_first_chunk()?;
-        let (subject, id) = (self.subject(own), (*successor).try_into().ok()?);
+        let ([content, signature, key, endorsement], chain) = parts.split_first_chunk()?;
+        let subject = self.subject(known);
         let is_proven = self.accepts(member, &endorsed(&subject, key), endorsement, chain)
-            && is_signed(key, &announced(&subject, successor), signature);
-        is_proven.then(|| ClusterId(u64::from_le_bytes(id)))
+            && is_signed(key, &announced(&subject, content), signature);
+        let numbers = content.as_chunks().0;
+        let number = |place: usize| numbers.get(place).map_or(0, |it| u64::from_le_bytes(*it));
+        let (cluster, service) = (ClusterId(number(0)), ClusterId(number(1)));
+        is_proven.then(|| Mandate { epoch: number(2), cluster, service })
+    }
+}
+
+impl Form {
+    /// Returns what a node sends to ask for this form. Version 0.6.0 finds no notice for an inverted id.
+    fn request(self, mut subject: Subject) -> Subject {
+        if self == Form::Mandate {
+            subject[..8].iter_mut().for_each(|byte| *byte = !*byte);
+        }
+        subject
+    }
+
+    fn content(self, Mandate { epoch, cluster, service }: Mandate) -> Vec<u8> {
+        let length = if self == Form::Mandate { 3 } else { 1 };
+        [cluster.0, service.0, epoch][..length].iter().flat_map(|it| it.to_le_bytes()).collect()
     }
 }
 
@@ -140,10 +168,10 @@ impl Keyring {
         &mut self,
         credential: &Credential,
         own: ClusterId,
-        superseded: &BTreeSet<ClusterId>,
+        audience: &BTreeSet<ClusterId>,
     ) {
         let (key, chain) = (self.key(), credential.chain());
-        for cluster in superseded.iter().copied().chain([own]) {
+        for &cluster in audience {
             let subject = credential.subject(cluster);
             let known = self.endorsements.get(&subject);
             if known.is_none_or(|parts| cluster == own && parts[1..] != chain)
@@ -157,18 +185,21 @@ impl Keyring {
 }
 
 impl Notices {
-    /// Tells these clusters, and no others, which successor has superseded each.
-    pub fn set(&self, keyring: &Keyring, superseded: &BTreeMap<ClusterId, ClusterId>) {
-        let key = keyring.key();
-        let notices = keyring.endorsements.iter().filter_map(|(subject, endorsement)| {
-            let (_, successor) =
-                superseded.iter().find(|(old, _)| subject.starts_with(&old.0.to_le_bytes()))?;
-            let successor = successor.0.to_le_bytes();
-            let signature = key.sign(&announced(subject, &successor));
-            let own = [&successor[..], signature.as_ref(), key.public_key().as_ref()];
-            Some((*subject, [join(&own), join(endorsement)].concat()))
-        });
-        *self.0.lock().expect("not poisoned") = notices.collect();
+    /// Tells this mandate to the `audience`, and to no other cluster.
+    pub fn set(&self, keyring: &Keyring, audience: &BTreeSet<ClusterId>, mandate: Option<Mandate>) {
+        let (key, mut notices) = (keyring.key(), BTreeMap::new());
+        for (subject, endorsement) in &keyring.endorsements {
+            let known = audience.iter().find(|it| subject.starts_with(&it.0.to_le_bytes()));
+            let Some((known, mandate)) = known.zip(mandate) else { continue };
+            let stop = (mandate.cluster != *known).then_some(Form::Successor);
+            for form in stop.into_iter().chain([Form::Mandate]) {
+                let content = form.content(mandate);
+                let signature = key.sign(&announced(subject, &content));
+                let own = [&content[..], signature.as_ref(), key.public_key().as_ref()];
+                notices.insert(form.request(*subject), [join(&own), join(endorsement)].concat());
+            }
+        }
+        *self.0.lock().expect("not poisoned") = notices;
     }
 
     /// Answers a request. Like a handshake, it shows nothing of a secret to one who cannot name it.
@@ -187,8 +218,8 @@ fn endorsed(subject: &Subject, key: &[u8]) -> Vec<u8> {
 }
 
 /// Returns what a notice signs.
-fn announced(subject: &Subject, successor: &[u8]) -> Vec<u8> {
-    [b"raft-successor-1/", &subject[..], successor].concat()
+fn announced(subject: &Subject, content: &[u8]) -> Vec<u8> {
+    [b"raft-successor-1/", &subject[..], content].concat()
 }
 
 fn is_signed(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
@@ -224,15 +255,23 @@ mod tests {
     fn only_an_unchanged_notice_from_one_who_had_the_secret_names_a_successor() {
         let [old, new, other] = [(); 3].map(|()| Credential::Secret(Key::of(&draw())));
         let (mut keyring, notices) = (Keyring::generate(), Notices::default());
-        keyring.endorse(&old, OLD, &BTreeSet::new());
-        notices.set(&keyring, &BTreeMap::new());
+        keyring.endorse(&old, OLD, &[OLD].into());
+        notices.set(&keyring, &[OLD].into(), None);
         assert!(notices.0.lock().unwrap().is_empty(), "a standby announces nothing");
 
         let mut keyring = Keyring::read(&keyring.bytes()).unwrap();
-        keyring.endorse(&new, NEW, &[OLD].into());
-        notices.set(&keyring, &[(OLD, NEW)].into());
-        let notice = notices.0.lock().unwrap()[&old.subject(OLD)].clone();
-        assert_eq!(old.check(&notice, "d", OLD), Some(NEW));
+        let (audience, mandate) =
+            ([OLD, NEW].into(), Mandate { epoch: 5, cluster: NEW, service: OLD });
+        keyring.endorse(&new, NEW, &audience);
+        notices.set(&keyring, &audience, Some(mandate));
+        let [short, notice] = [Form::Successor, Form::Mandate]
+            .map(|form| notices.0.lock().unwrap()[&form.request(old.subject(OLD))].clone());
+        assert_eq!(
+            old.check(&short, "d", OLD),
+            Some(Mandate { cluster: NEW, ..Mandate::default() })
+        );
+        assert_eq!(old.check(&notice, "d", OLD), Some(mandate));
+        assert!(!notices.0.lock().unwrap().contains_key(&new.subject(NEW)), "it would stop NEW");
         assert_eq!(old.check(&notice, "d", ClusterId(9)), None);
         assert_eq!(other.check(&notice, "d", OLD), None);
         for place in 0..notice.len() {

@@ -95,7 +95,7 @@ impl Fallback {
 
 /// Returns whether a node belongs to this cluster, or to one that has taken over from it.
 pub fn is_same_cluster_or_successor(status: &ClusterStatus, cluster: &str) -> bool {
-    let mut superseded = report::of(status).into_iter().flat_map(|report| report.superseded);
+    let mut superseded = report::of(status).into_iter().flat_map(|it| it.lineage.predecessors);
     status.cluster == cluster || superseded.any(|old| format!("{:016x}", old.0) == cluster)
 }
 

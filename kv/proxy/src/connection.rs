@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::relay::{Cause, Lane, MAX_HELD_BYTES, MIN_HELD_BYTES, Relay};
+use crate::relay::{Cause, Lane, MAX_ERROR_BYTES, Relay};
 use crate::shared::{Route, Shared};
 
 /// Pause before a node is dialed again that has just failed this connection.
@@ -25,8 +25,8 @@ const LATE_FENCE_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_LOSSES: u8 = 3;
 /// Maximum time that a closing connection is still read, so that its client gets the last reply.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(8);
-/// Maximum size of a read while the proxy is short of memory, in bytes.
-const SMALL_READ_BYTES: usize = 4 << 10;
+/// Maximum size of the requests that are read ahead while a client does not read, as at a node.
+const MAX_READ_AHEAD_BYTES: usize = 16 << 20;
 
 enum Upstream {
     Absent,
@@ -135,7 +135,9 @@ impl Connection {
         let is_served = self.relay.is_established() && route.target.is_ok();
         let has_left = self.relay.has_input_ended() && matches!(self.upstream, Upstream::Absent);
         Needs {
-            node: self.relay.is_waiting() && !is_served,
+            node: self.relay.is_waiting()
+                && !is_served
+                && self.relay.output().len() < MAX_ERROR_BYTES,
             reader: self.unread_since.is_some(),
             close: has_left && !self.relay.is_waiting(),
         }
@@ -269,12 +271,13 @@ impl Connection {
         self.upstream = Upstream::Absent;
         let can_continue = self.relay.end_stay();
         self.shared.counters.borrow_mut().lost += u64::from(!can_continue);
-        can_continue
+        can_continue || self.lose_for_good()
     }
 
     /// Tells the client which of its writes are in doubt, before the connection closes. Returns false.
     fn lose_for_good(&mut self) -> bool {
-        _ = self.relay.end_stay() && self.give_up(Cause::Closing);
+        _ = self.relay.end_stay();
+        self.give_up(Cause::Closing);
         false
     }
 
@@ -284,16 +287,19 @@ impl Connection {
         let counters = &mut *self.shared.counters.borrow_mut();
         (counters.errors, counters.uncertain) =
             (counters.errors + errors, counters.uncertain + uncertain);
-        self.wait = Wait { since: self.wait.since.filter(|_| errors == 0), ..Wait::default() };
+        // The rest of a long pipeline follows as soon as the client has read these errors.
+        let is_cut_short = self.relay.is_waiting() && self.relay.output().len() >= MAX_ERROR_BYTES;
+        let (since, deadline) =
+            (self.wait.since.filter(|_| errors == 0), is_cut_short.then(Instant::now));
+        self.wait = Wait { since, deadline, ..Wait::default() };
         true
     }
 
     /// Moves bytes in both directions until something else must be done.
     fn poll_traffic(&mut self, cx: &mut Context, needs: Needs, route: &Route) -> Poll<Event> {
         let event = loop {
-            let is_short = self.shared.is_short_of_memory();
-            self.relay.max_held = if is_short { MIN_HELD_BYTES } else { MAX_HELD_BYTES };
-            let read_limit = if is_short { SMALL_READ_BYTES } else { usize::MAX };
+            self.relay.max_held = self.shared.max_held_bytes();
+            let read_limit = self.relay.max_held / 4;
             let mut has_progressed = self.read_client(cx, read_limit);
             has_progressed |= self.write_node(cx);
             match self.read_node(cx, read_limit) {
@@ -318,7 +324,11 @@ impl Connection {
         let buffer = &mut **self.shared.read_buffer.borrow_mut();
         let size = buffer.len().min(read_limit);
         // Many clients send a whole pipeline before they read. Both sides would wait for each other.
-        let limit = if self.unread_since.is_some() { self.relay.max_held } else { size };
+        let limit = if self.unread_since.is_some() {
+            self.relay.max_held.min(MAX_READ_AHEAD_BYTES)
+        } else {
+            size
+        };
         if self.relay.has_input_ended() || self.relay.unsent_bytes() >= limit {
             return false;
         }
@@ -397,7 +407,9 @@ impl Connection {
         };
         // The requests of a client that has gone are still executed, as Redis would.
         self.relay.consume_output(written.unwrap_or(output.len()));
-        self.unread_since = None;
+        if self.unread_since.take().is_some() {
+            self.relay.report_progress();
+        }
         true
     }
 

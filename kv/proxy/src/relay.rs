@@ -2,6 +2,7 @@
 //! passes on only whole frames of replies. So the connection can continue at another node from the
 //! last answered request. Parses nothing while all goes well.
 
+mod queue;
 mod unanswered;
 
 use std::io;
@@ -13,13 +14,12 @@ use redis_server::proxy_protocol::{
     self, Decoder, End, GREETING, Header, Kind, Open, Piece, Setup,
 };
 
-pub use self::unanswered::Cause;
+use self::queue::Queue;
+pub use self::unanswered::{Cause, MAX_ERROR_BYTES};
 
 /// Maximum size of the input that a connection keeps for a move, and of a frame that it holds back
 /// until that is complete, in bytes. It exceeds the largest request and the largest reply.
 pub const MAX_HELD_BYTES: usize = 96 << 20;
-/// The same while the proxy is short of memory.
-pub const MIN_HELD_BYTES: usize = 16 << 10;
 
 /// Maximum size of a frame of input, in bytes.
 const INPUT_FRAME_BYTES: usize = 64 << 10;
@@ -47,7 +47,7 @@ pub struct Relay {
     client: SocketAddr,
     lane: Lane,
     /// The last bytes from the client.
-    input: BytesMut,
+    input: Queue,
     has_input_ended: bool,
     /// The offset up to which requests have replies.
     answered: u64,
@@ -64,7 +64,7 @@ pub struct Relay {
     stay: Option<Stay>,
     /// The bytes to write to the node.
     pub to_node: BytesMut,
-    to_client: BytesMut,
+    to_client: Queue,
     /// Number of bytes at the end of `to_client` that belong to an incomplete frame.
     held_back: usize,
     /// The limit on what is kept for a move, in bytes.
@@ -81,6 +81,8 @@ struct Stay {
     /// The offset up to which the requests were in doubt when the stay began.
     resent: u64,
     has_sent_end: bool,
+    /// Whether the node is to learn that the client still reads.
+    is_progress_unsent: bool,
     /// Whether the node has recreated the connection's state.
     is_established: bool,
     message: Vec<u8>,
@@ -94,7 +96,7 @@ impl Relay {
             number,
             client,
             lane,
-            input: BytesMut::new(),
+            input: Queue::default(),
             has_input_ended: false,
             answered: lane.end,
             in_doubt: lane.end,
@@ -105,7 +107,7 @@ impl Relay {
             is_pinned: false,
             stay: None,
             to_node: BytesMut::new(),
-            to_client: BytesMut::new(),
+            to_client: Queue::default(),
             held_back: 0,
             max_held: MAX_HELD_BYTES,
         }
@@ -123,7 +125,10 @@ impl Relay {
 
     /// Returns whether the client has sent something that has no reply.
     pub fn is_waiting(&self) -> bool {
-        self.answered < self.lane.end
+        // Empty lines get no reply.
+        let mut unanswered =
+            self.input_between(self.answered.max(self.kept()), self.lane.end).iter();
+        self.answered < self.kept() || unanswered.any(|byte| !b"\r\n".contains(byte))
     }
 
     /// Returns whether a node serves the connection.
@@ -143,7 +148,7 @@ impl Relay {
 
     /// Returns the size of all buffers, in bytes.
     pub fn buffered_bytes(&self) -> usize {
-        self.input.len() + self.to_node.len() + self.to_client.len()
+        self.input.memory_bytes() + self.to_node.len() + self.to_client.memory_bytes()
     }
 
     /// Returns the bytes to write to the client.
@@ -153,17 +158,26 @@ impl Relay {
 
     /// Notes that the client has been sent so many bytes.
     pub fn consume_output(&mut self, count: usize) {
-        consume(&mut self.to_client, count);
+        self.to_client.consume(count);
+    }
+
+    /// Notes that a slow client has read some of its replies. Its node may be waiting until the
+    /// proxy takes the rest.
+    pub fn report_progress(&mut self) {
+        self.stay.iter_mut().for_each(|stay| stay.is_progress_unsent = true);
     }
 
     /// Notes that the node has been sent so many bytes.
     pub fn consume_frames(&mut self, count: usize) {
-        consume(&mut self.to_node, count);
+        self.to_node.advance(count);
+        if self.to_node.is_empty() {
+            self.to_node = BytesMut::new(); // an idle connection holds no memory
+        }
     }
 
     /// Takes bytes from the client, or none once it has closed its side.
     pub fn on_input(&mut self, bytes: &[u8]) {
-        self.input.extend_from_slice(bytes);
+        self.input.push(bytes);
         self.lane.end += bytes.len() as u64;
         self.has_input_ended |= bytes.is_empty();
     }
@@ -184,7 +198,7 @@ impl Relay {
 
     fn forget_input_before(&mut self, offset: u64) {
         let count = offset.saturating_sub(self.kept());
-        consume(&mut self.input, count as usize);
+        self.input.consume(count as usize);
     }
 
     /// Begins a stay on a new socket. `stamp` is that of the pulses, and the first unanswered request
@@ -239,7 +253,8 @@ impl Relay {
         let is_last = self.has_input_ended && end == self.lane.end && !stay.has_sent_end;
         // Otherwise the acknowledgement travels with the next request.
         let is_acknowledgement_due = stay.acknowledged < self.answered && self.answered < start;
-        if start == end && !is_last && !is_acknowledgement_due {
+        let is_progress_due = std::mem::take(&mut stay.is_progress_unsent);
+        if start == end && !is_last && !is_acknowledgement_due && !is_progress_due {
             return;
         }
         (stay.sent, stay.acknowledged) = (end, self.answered);
@@ -296,7 +311,7 @@ impl Relay {
         Piece { header, bytes, is_last }: Piece,
         stamp: u64,
     ) -> io::Result<()> {
-        self.to_client.extend_from_slice(bytes);
+        self.to_client.push(bytes);
         self.held_back += bytes.len();
         if self.is_pinned || self.held_back > self.max_held {
             (self.is_pinned, self.held_back) = (true, 0);
@@ -327,17 +342,7 @@ impl Relay {
     #[must_use]
     pub fn end_stay(&mut self) -> bool {
         (self.stay, self.to_node) = (None, BytesMut::new());
-        self.to_client.truncate(self.to_client.len() - std::mem::take(&mut self.held_back));
+        self.to_client.retract(std::mem::take(&mut self.held_back));
         !self.is_pinned && self.is_recorded != Some(false) && self.kept() <= self.restart()
-    }
-}
-
-/// Removes bytes from the front of a buffer. Frees it once it is empty, so that an idle connection
-/// holds no memory.
-fn consume(buffer: &mut BytesMut, count: usize) {
-    if count == buffer.len() {
-        *buffer = BytesMut::new();
-    } else {
-        buffer.advance(count);
     }
 }

@@ -12,9 +12,10 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::relay::Lane;
+use crate::relay::{Lane, MAX_HELD_BYTES};
 
-/// Size of all connections' buffers from which they keep little for a move, in bytes.
+/// Size of all connections' buffers from which each keeps less for a move, in bytes. At twice that,
+/// each keeps very little.
 const MEMORY_BUDGET_BYTES: usize = 256 << 20;
 /// Maximum number of bytes of one read. All connections share one buffer of this size.
 const READ_BUFFER_BYTES: usize = 64 << 10;
@@ -95,8 +96,14 @@ impl Shared {
         }
     }
 
-    pub fn is_short_of_memory(&self) -> bool {
-        self.buffered_bytes.get() > MEMORY_BUDGET_BYTES
+    /// Returns how much a connection may keep for a move, in bytes. A few large ones that use up the
+    /// budget thus take nothing from those with ordinary requests.
+    pub fn max_held_bytes(&self) -> usize {
+        match self.buffered_bytes.get() / MEMORY_BUDGET_BYTES {
+            0 => MAX_HELD_BYTES,
+            1 => 1 << 20,
+            _ => 16 << 10,
+        }
     }
 
     /// Connects to a node, over TLS if the proxy has an authority.

@@ -317,6 +317,7 @@ impl<B: Backend> Connection<B> {
             request_bytes: self.requests.size() + self.requests.transactions.held_bytes(),
             reply_bytes: self.output.buffer.len(),
             other_bytes: self.hub_accounting.memory_bytes
+                + self.stay.as_deref().map_or(0, Stay::memory_bytes)
                 + buffer_pool::retained_bytes(&self.requests, &self.output.buffer),
         });
         let [did_watch, watches] = [before, client.snapshot.get()].map(|it| it.watched_keys > 0);

@@ -279,6 +279,10 @@ fn describe_refusal(refusal: NodeRefusal) -> &'static str {
         NodeRefusal::OtherCluster => {
             "a listed host may serve another cluster; not applied. See `raft status`"
         }
+        NodeRefusal::Superseded => {
+            "a takeover or a restore has replaced this node's cluster; not applied. Connect to the \
+             new one, which `raft status` names"
+        }
         NodeRefusal::Witness => "this node is a witness, and has no data; not applied",
         NodeRefusal::LevelTooLow => {
             "the cluster's level is too low for this version; not applied. Run `raft upgrade`"

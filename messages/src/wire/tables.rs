@@ -21,7 +21,7 @@ use crate::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange, Outcome
 use crate::{
     BatchOrigin, Boot, ClusterId, CommandNumber, Contact, Content, Envelope, FenceRecord, Forward,
     ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId, HandshakeReply,
-    HandshakeRequest, Item, Learner, Level, LogIndex, LogPosition, LogTime, MemberRoles,
+    HandshakeRequest, Item, Learner, Level, LogIndex, LogPosition, LogTime, Mandate, MemberRoles,
     Membership, NodeId, NotAppended, Operation, Payload, Round, SessionId, SnapshotMeta,
     SnapshotPart, SnapshotPartReply, Supersession, Term, WitnessDiskBudget,
 };
@@ -61,7 +61,8 @@ record! { Contact [node, name, peer, client] }
 
 record! { SnapshotMeta [position, time, membership, level = Level::FIRST, wall = 0; fences; roles] }
 
-record! { MemberRoles [witnesses, abandoned; standbys, superseded; sites; inherited] }
+record! { MemberRoles [witnesses, abandoned; standbys, superseded; sites; inherited; mandate] }
+record! { Mandate [epoch, cluster, service] }
 record! { Supersession [old, successor] }
 record! { WitnessDiskBudget [used, limit, abandon_after] }
 record! { FenceRecord [node, index, emptied_at] }

@@ -122,6 +122,7 @@ fn result(outcome: Outcome) -> Result<(Vec<Bytes>, Option<LogPosition>), Propose
             NodeRefusal::Deposed => return Err(ProposeError::Deposed),
             NodeRefusal::WrongData => "this node's data differs from that of other nodes",
             NodeRefusal::OtherCluster => "the other members belong to another cluster",
+            NodeRefusal::Superseded => "a takeover or a restore has replaced this node's cluster",
             NodeRefusal::LevelTooLow => "the cluster's level is too low: run `raft upgrade`",
             NodeRefusal::NotAMember => "this node is not a member of the cluster",
             NodeRefusal::Witness => return Err(ProposeError::Witness(HAS_NO_DATA.to_owned())),

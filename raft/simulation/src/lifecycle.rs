@@ -197,7 +197,7 @@ impl<W: Workload> World<W> {
                     _ => {}
                 }
             }
-            Action::Mark(_) | Action::Found(..) | Action::Return(_) | Action::Supersede { .. } => {
+            Action::Mark(_) | Action::Found(..) | Action::Return(_) | Action::Tell(..) => {
                 return Err(format!("lifecycle: {id} acts on a forced takeover that nobody began"));
             }
             Action::Offer(offer, _) => process.offer = Some(offer),

@@ -51,6 +51,8 @@ pub enum NodeRefusal {
     /// One of the configured hosts belongs, or may belong, to a different cluster, which could
     /// serve the same clients.
     OtherCluster,
+    /// An operator has replaced the node's cluster by another, in a takeover or a restore.
+    Superseded,
     /// The batch may only run while this node is the leader of a given term, and it is not, or no
     /// longer, that leader.
     Deposed,

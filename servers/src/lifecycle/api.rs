@@ -1,15 +1,15 @@
 //! The lifecycle's interface: its settings, the facts that a driver passes in, and the actions that
 //! the driver must perform.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, Mandate, NodeId, NodeKind};
 use states::{Micros, Time};
+use succession::{Lineage, TakeoverState};
 
 use crate::group::health::member_health::SelfCheck;
 pub use crate::group::health::report::{PeerReport, Report};
 use crate::lifecycle::bootstrap::{Bootstrapper, Offer};
-use crate::lifecycle::takeover::TakeoverState;
 use crate::os::log;
 use crate::storage::{Identity, OpenError};
 use crate::transport::StrayCall;
@@ -172,8 +172,8 @@ pub struct InspectedNode {
     /// membership change. Also set if the node is configured as standalone, but its cluster has
     /// other voters.
     pub contradicts_list: bool,
-    /// The [clusters that the node's own has superseded](super::directory::supersessions).
-    pub superseded: BTreeSet<ClusterId>,
+    /// The lineage, as far as the takeover state and the snapshots record it.
+    pub lineage: Lineage,
 }
 
 /// The result of asking a host for its status.
@@ -188,9 +188,9 @@ pub enum HostAnswer {
     Busy,
     /// The host has rejected this node's credentials, for this reason.
     Denied(String),
-    /// The host sent no report that this node can trust, but has proved that it runs this successor
-    /// of the node's cluster.
-    Successor(ClusterId),
+    /// The host sent no report that this node can trust, but has proved this mandate of the node's
+    /// service.
+    Notice(Mandate),
     /// The host runs a version that is too old to be understood. The text tells the operator what
     /// to do.
     Outdated(String),
@@ -250,15 +250,8 @@ pub enum Action {
     Found(ClusterId, Identity),
     /// Quarantine the node's files, and bring back those that it had in this cluster.
     Return(ClusterId),
-    /// Tell a node of another cluster to stop, without waiting for the result.
-    Supersede {
-        /// The node's address.
-        address: String,
-        /// The cluster that the node belongs to.
-        cluster: ClusterId,
-        /// This node's cluster.
-        successor: ClusterId,
-    },
+    /// Send a request to a node of another cluster of the service, without waiting for the result.
+    Tell(String, succession::Request),
     /// Log a line.
     Log(log::Level, String),
     /// Exit the process.
@@ -315,16 +308,18 @@ pub struct LifecycleStatus {
     /// The takeover state that is stored in the data directory.
     pub takeover_state: TakeoverState,
     /// Set if the node's cluster has taken over from another, or may be taken over.
-    pub lineage: Option<Lineage>,
+    pub notices: Option<Notices>,
 }
 
-/// What a node must be able to prove to superseded clusters, now or after a takeover.
+/// What a node must be able to prove to other clusters of its service, now or after a takeover.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lineage {
+pub struct Notices {
     /// The node's cluster.
     pub cluster: ClusterId,
-    /// The clusters that must stop, each with the successor that it is told.
-    pub superseded: BTreeMap<ClusterId, ClusterId>,
+    /// The clusters of the service that the node knows, including its own.
+    pub audience: BTreeSet<ClusterId>,
+    /// The mandate that they are told, if the node announces one.
+    pub mandate: Option<Mandate>,
 }
 
 impl LifecycleStatus {
@@ -342,9 +337,11 @@ impl LifecycleStatus {
     /// can.
     pub fn why_not_ready(&self, check: &SelfCheck) -> Option<String> {
         match (self.service, &self.warning, check.readiness) {
-            (ServiceState::Removed | ServiceState::OtherCluster, Some(warning), _) => {
-                Some(warning.text.clone())
-            }
+            (
+                ServiceState::Removed | ServiceState::OtherCluster | ServiceState::Superseded,
+                Some(warning),
+                _,
+            ) => Some(warning.text.clone()),
             (_, _, Err(why)) => Some(why.to_string()),
             (ServiceState::Open, _, Ok(())) => None,
             (_, _, Ok(())) => Some("the node is still looking for another cluster".to_owned()),
@@ -366,6 +363,8 @@ pub enum ServiceState {
     /// Another cluster claims, or may claim, this node or a listed host, and so could serve the
     /// same clients.
     OtherCluster,
+    /// The latest mandate that the node knows names another cluster.
+    Superseded,
 }
 
 /// A lasting problem.

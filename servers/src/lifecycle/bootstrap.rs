@@ -23,11 +23,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Level, LogPosition, NodeId, NodeKind, SnapshotMeta, Supersession};
+use messages::{ClusterId, Level, LogPosition, NodeId, NodeKind, SnapshotMeta, hash_words};
 use states::quorum;
+use succession::Claim;
 
 use crate::lifecycle::{creation, restored_roles};
-use crate::storage::identity::{has_hashed_ids, hash};
+use crate::storage::identity::has_hashed_ids;
 use crate::storage::{self, Disk, Identity, OpenError, WalError};
 
 /// A ticket is stored in the name of an empty file, after this prefix.
@@ -52,9 +53,9 @@ pub struct Offer {
     pub restores: Option<String>,
     /// The kind of member that the node would be.
     pub kind: NodeKind,
-    /// The superseded clusters that the restored cluster would inherit. Each member passes on what
-    /// the others offer, so all have the same set once all have seen the cluster.
-    pub inherited: BTreeSet<Supersession>,
+    /// What follows from the directory that the node restores over, or from `--supersede`. The
+    /// restored cluster gets the latest claim of all members.
+    pub claim: Claim,
 }
 
 impl Offer {
@@ -143,7 +144,7 @@ fn may_hold_data(name: &str) -> bool {
 /// Derives a cluster id from the initial members and the description of the restored state.
 fn derive_cluster_id(members: &BTreeMap<NodeId, String>, restores: Option<&str>) -> ClusterId {
     let words = Vec::from_iter(members.iter().map(|(id, name)| format!("{id} {name}")));
-    ClusterId(hash(words.iter().map(String::as_str).chain(restores)))
+    ClusterId(hash_words(words.iter().map(String::as_str).chain(restores)))
 }
 
 /// Returns whether an identity shows that its cluster began with an empty state.
@@ -190,7 +191,7 @@ impl Bootstrapper {
             objection,
             restores: None,
             kind: NodeKind::Data,
-            inherited: BTreeSet::new(),
+            claim: Claim::default(),
         };
         Ok(Bootstrapper {
             offer,
@@ -221,14 +222,9 @@ impl Bootstrapper {
     /// Like [`restore`](Bootstrapper::restore), but for an operator's command: other files in the
     /// directory do not prevent the bootstrap, and the node joins no other cluster. `state` must
     /// differ for different states.
-    pub fn restore_only(&mut self, state: String, advice: String) {
-        (self.offer.restores, self.offer.objection) = (Some(state), None);
+    pub fn restore_only(&mut self, state: String, claim: Claim, advice: String) {
+        (self.offer.restores, self.offer.objection, self.offer.claim) = (Some(state), None, claim);
         self.restore_only_advice = Some(advice);
-    }
-
-    /// Adds superseded clusters that the restored cluster inherits.
-    pub fn inherit(&mut self, inherited: &BTreeSet<Supersession>) {
-        self.offer.inherited.extend(inherited);
     }
 
     /// Returns whether the node [only restores](Bootstrapper::restore_only).

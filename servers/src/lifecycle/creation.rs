@@ -1,18 +1,18 @@
 //! Creates the data directories of a new cluster. One process writes the identities of all nodes
 //! offline, so that they cannot differ. Must never overwrite anything.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{io, slice};
 
 use messages::{
     Boot, ClusterId, Level, LogIndex, LogPosition, MemberRoles, Membership, NodeId, SnapshotMeta,
-    Supersession, Term,
+    Term,
 };
 use rand::Rng;
+use succession::{INDEX_GAP, Lineage, Plan, restored_index};
 
-use crate::lifecycle::takeover::Plan;
 use crate::lifecycle::{restore_time, restored_roles};
 use crate::machine::Chunks;
 use crate::os::clock;
@@ -41,24 +41,11 @@ pub struct Origin<'a> {
 }
 
 /// Returns the metadata of another cluster's snapshot for a cluster with new members and roles.
-/// Drops the fences, which concern only the old members. Superseded clusters are always inherited,
-/// or they would serve again when their hosts return.
-fn meta_with_members(
-    meta: &SnapshotMeta,
-    members: Membership,
-    mut roles: MemberRoles,
-) -> SnapshotMeta {
-    roles.superseded.extend(&meta.roles.superseded);
-    roles.superseded.extend(roles.inherited.iter().map(|it| it.old));
+/// Drops the fences, which concern only the old members.
+fn meta_with_members(meta: &SnapshotMeta, members: Membership, roles: MemberRoles) -> SnapshotMeta {
     let (fences, roles) = (Default::default(), Arc::new(roles));
     SnapshotMeta { membership: members.into(), fences, roles, ..*meta }
 }
-
-/// Minimum gap between the last index of a backup and the first index of the cluster restored from
-/// it. A random gap of up to the same size is added, since one backup may be restored twice.
-/// Session ids are derived from log positions, and a client that still has a session of the old
-/// cluster must not find another client's session under its id.
-const INDEX_GAP: u64 = 1 << 32;
 
 /// Gap between the last term of a backup and the first term of the cluster restored from it.
 /// Applications send terms to other systems as fencing tokens, so the new cluster must begin above
@@ -105,43 +92,40 @@ pub fn create_cluster_from(
         identities.push(identity);
     }
     if let (Some(Origin { meta, chunks }), Some(first)) = (origin, identities.first()) {
-        let roles =
-            MemberRoles { inherited: meta.roles.inherited.clone(), ..MemberRoles::default() };
-        let meta = meta_with_members(&meta, first.membership(), roles);
+        let meta = meta_with_members(&meta, first.membership(), MemberRoles::default());
         write_initial_state(&mut disks, &identities, &meta, &mut *chunks(), options)?;
     }
     Ok(identities)
 }
 
 /// Initializes an empty directory for an initial member of a cluster that begins with another
-/// cluster's state. It takes the place of those superseded clusters in `meta` that are not
-/// `inherited`. All initial members compute the same starting position.
+/// cluster's state. All initial members compute the same starting position.
 pub fn create_restored(
     disk: &mut impl Disk,
     identity: &Identity,
     meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
-    inherited: BTreeSet<Supersession>,
+    lineage: Lineage,
 ) -> Result<(), OpenError> {
-    let roles = MemberRoles { inherited, ..restored_roles(meta, identity) };
+    let mandate = Some(lineage.mandate).filter(|it| it.epoch > 0).unwrap_or_default();
+    let superseded = lineage.predecessors;
+    let roles = MemberRoles { mandate, superseded, ..restored_roles(meta, identity) };
     create_with_state(disk, identity, (identity.membership(), roles), meta, chunks)
 }
 
-/// Like [`create_restored`], but for an application, whose fencing tokens must also exceed those of
-/// earlier restores. If the clocks are behind the restored state, the tokens only exceed those of
-/// the `source` cluster.
+/// Like [`create_restored`], but for a copy of an application's state. Its fencing tokens must also
+/// exceed those of earlier restores. If the clocks are behind the restored state, they only exceed
+/// those of the source.
 pub fn create_restored_application(
     disk: &mut impl Disk,
     identity: &Identity,
     meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
-    source: ClusterId,
 ) -> Result<(), OpenError> {
-    let inherited = meta.roles.supersessions(source);
     let Some(position) = restore_time::position(meta.position, identity) else {
-        return create_restored(disk, identity, meta, chunks, inherited);
+        return create_restored(disk, identity, meta, chunks, Lineage::first(identity.cluster));
     };
-    let roles = MemberRoles { inherited, ..restored_roles(meta, identity) };
+    let roles = restored_roles(meta, identity);
     let meta = SnapshotMeta { position, ..meta_with_members(meta, identity.membership(), roles) };
     write_initial_state(
         slice::from_mut(disk),
@@ -163,10 +147,10 @@ pub fn create_successor(
 ) -> Result<(), OpenError> {
     let first = match plan {
         Some(plan) => plan.first_members((&meta.membership, &meta.roles)),
-        None => (
-            identity.membership(),
-            MemberRoles { superseded: [from].into(), ..MemberRoles::default() },
-        ),
+        None => {
+            let superseded = meta.roles.predecessors().into_iter().chain([from]).collect();
+            (identity.membership(), MemberRoles { superseded, ..MemberRoles::default() })
+        }
     };
     create_with_state(disk, identity, first, meta, chunks)
 }
@@ -198,13 +182,6 @@ fn create_with_state(
 pub fn restored_term(last: Term) -> Term {
     let gap = if restore_time::follows_clock(last) { restore_time::TERM_GAP } else { TERM_GAP };
     Term(last.0.saturating_add(gap))
-}
-
-/// Returns the first index of a cluster that is restored from a state whose last index is `last`.
-pub fn restored_index(last: LogIndex, cluster: ClusterId) -> LogIndex {
-    LogIndex(
-        (last.0 / INDEX_GAP + 2).saturating_mul(INDEX_GAP).saturating_add(cluster.0 % INDEX_GAP),
-    )
 }
 
 /// Removes the snapshot of an interrupted [`create_restored`], which its position identifies. The

@@ -1,12 +1,12 @@
 //! The lifecycle's operations on a data directory, for real and simulated disks. Must never decide
 //! anything.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use messages::{Boot, LogIndex, NodeKind, Supersession};
+use messages::{Boot, ClusterId, LogIndex, NodeKind};
 use states::Config;
+use succession::{Lineage, Stage, TakeoverState};
 
 use super::{
     Action, CreateParameters, Directory, ExitReason, InspectedNode, Lifecycle, LifecycleEvent,
@@ -14,7 +14,6 @@ use super::{
 };
 use crate::lifecycle::bootstrap::{self, Bootstrapper};
 use crate::lifecycle::creation;
-use crate::lifecycle::takeover::{Stage, TakeoverState};
 use crate::os::clock;
 use crate::storage::application::{self, Application};
 use crate::storage::format::snapshot;
@@ -86,6 +85,7 @@ pub fn inspect(
     let is_replacement = began != Boot(0);
     let is_newly_restored = kind.is_none() && !snapshot::all(disk)?.is_empty();
     Ok(Directory::Intact(InspectedNode {
+        lineage: lineage(disk, identity.cluster, &settings.takeover_state),
         identity,
         level: first_level.max(known_incarnations.level()),
         incarnation,
@@ -94,23 +94,15 @@ pub fn inspect(
         is_newly_restored,
         is_suspect,
         contradicts_list,
-        superseded: supersessions(disk, &settings.takeover_state).iter().map(|it| it.old).collect(),
     }))
 }
 
-/// Returns the clusters that a directory's own has superseded, with their successors, as far as its
-/// files can be read. A cluster gets this set with its first snapshot, and never changes it.
-pub fn supersessions(disk: &impl Disk, takeover_state: &TakeoverState) -> BTreeSet<Supersession> {
-    let mut all = takeover_state.inherited.clone();
-    let Some(cluster) = storage::cluster_of(disk) else { return all };
-    for position in snapshot::all(disk).unwrap_or_default() {
-        if let Ok(reader) = snapshot::Reader::open(disk, &snapshot::name(position), cluster) {
-            all.extend(reader.meta().roles.supersessions(cluster));
-        }
-    }
-    let own = Supersession::not_inherited(&takeover_state.superseded_by(cluster), &all);
-    all.extend(own.into_iter().map(|old| Supersession { old, successor: cluster }));
-    all
+/// Returns the lineage of a directory of `cluster`, as far as its files can be read. A cluster gets
+/// its mandate and its predecessors with its first snapshot, so any snapshot has them.
+pub fn lineage(disk: &impl Disk, cluster: ClusterId, takeover_state: &TakeoverState) -> Lineage {
+    let read = |position| snapshot::Reader::open(disk, &snapshot::name(position), cluster).ok();
+    let reader = snapshot::all(disk).unwrap_or_default().into_iter().find_map(read);
+    takeover_state.lineage(cluster, &reader.map(|it| it.meta().roles.clone()).unwrap_or_default())
 }
 
 /// Returns the index of the last log entry, or the maximum index if the log cannot be read, since

@@ -4,6 +4,7 @@
 
 use messages::{Boot, Level, NodeId, NodeKind};
 use states::Micros;
+use succession::{Claim, TakeoverState};
 
 use super::probe_round::ProbeRound;
 use super::{
@@ -11,7 +12,6 @@ use super::{
     roles,
 };
 use crate::lifecycle::bootstrap::{self, Bootstrapper, Offer, Step};
-use crate::lifecycle::takeover::TakeoverState;
 use crate::os::log::Level::{Info, Warn};
 use crate::storage::{Identity, OpenError};
 
@@ -31,7 +31,6 @@ enum RoundVerdict {
 pub(super) fn enter(context: &mut Context, mut bootstrapper: Option<Bootstrapper>) -> Phase {
     if let Some(bootstrapper) = &mut bootstrapper {
         bootstrapper.set_agreed_cluster(context.settings.takeover_state.agreed);
-        bootstrapper.inherit(&context.settings.takeover_state.inherited);
     }
     context.emptied_at = context.wall_time;
     match (&context.settings.origin, &bootstrapper) {
@@ -54,25 +53,23 @@ pub(super) fn enter(context: &mut Context, mut bootstrapper: Option<Bootstrapper
 pub(super) fn decide(
     context: &mut Context,
     mut bootstrapper: Option<&mut Bootstrapper>,
-    round: ProbeRound,
+    mut round: ProbeRound,
 ) -> Option<Phase> {
     if let Some(phase) = context.give_up_joining(&round) {
         return Some(phase);
     }
     let verdict = match &mut bootstrapper {
-        Some(bootstrapper) => bootstrap(context, bootstrapper, round),
+        Some(bootstrapper) => bootstrap(context, bootstrapper, &mut round),
         None => decide_readmission(context, &round),
     };
     match verdict {
         RoundVerdict::Create(creation, log) => {
             context.actions.push(log);
             context.record_admission(false);
-            // A restore that was cancelled has left what it would have inherited.
-            if !bootstrapper.is_some_and(|it| it.is_restore_only()) {
-                let mut takeover_state = context.settings.takeover_state.clone();
-                takeover_state.inherited.clear();
-                context.set_takeover_state(takeover_state);
-            }
+            let restoring =
+                bootstrapper.filter(|it| it.is_restore_only() && creation.is_initial_member());
+            let claim = restoring.as_ref().map(|it| &it.offer().claim);
+            context.record_claim(creation.identity.cluster, &round, claim);
             Some(context.request_directory_change_and_reinspect(Action::Create(creation)))
         }
         RoundVerdict::Refuse(why) => Some(context.exit(ExitReason::Refused(why))),
@@ -106,7 +103,7 @@ fn offer(context: &mut Context, bootstrapper: Option<&Bootstrapper>, why: String
         objection: Some("`raft init` has created its cluster".to_owned()),
         restores: None,
         kind: settings.kind,
-        inherited: settings.takeover_state.inherited.clone(),
+        claim: Claim::default(),
     });
     context.actions.push(Action::Offer(offer, why));
 }
@@ -114,22 +111,13 @@ fn offer(context: &mut Context, bootstrapper: Option<&Bootstrapper>, why: String
 fn bootstrap(
     context: &mut Context,
     bootstrapper: &mut Bootstrapper,
-    mut round: ProbeRound,
+    round: &mut ProbeRound,
 ) -> RoundVerdict {
-    if bootstrapper.is_restore_only() {
-        for answer in round.answers() {
-            if let HostAnswer::Empty(offer) = answer {
-                bootstrapper.inherit(&offer.inherited);
-            }
-        }
-        // After a crash, the others may have bootstrapped, and no longer make offers.
-        context.inherit(&bootstrapper.offer().inherited);
-    }
     let answers = context.settings.others.iter().filter_map(|host| {
         let silence =
             |why: &str| bootstrap::MemberAnswer::Silence(format!("{}: {why}", host.address));
         let answer = match round.answer(&host.address)? {
-            HostAnswer::Report(report) if round.is_superseded(report.cluster) => {
+            HostAnswer::Report(report) if round.is_superseded(&report.lineage) => {
                 silence("its cluster has been superseded")
             }
             HostAnswer::Report(report) => {
@@ -137,7 +125,7 @@ fn bootstrap(
             }
             HostAnswer::Empty(offer) => bootstrap::MemberAnswer::Empty(offer.clone()),
             HostAnswer::Busy => silence("it has no free connection"),
-            HostAnswer::Successor(_) => silence("it has other credentials"),
+            HostAnswer::Notice(_) => silence("it has other credentials"),
             HostAnswer::Down => silence("connection refused"),
             HostAnswer::Denied(why) | HostAnswer::Outdated(why) | HostAnswer::Silent(why) => {
                 silence(why)
@@ -190,9 +178,9 @@ fn bootstrap(
             round.why_no_leader()
         ));
     };
-    match members::named(&round, leader, &context.settings.name) {
-        Some(node) => replace(context, &round, leader, node),
-        None => join(context, &round, leader, bootstrapper.id_for_joining()),
+    match members::named(round, leader, &context.settings.name) {
+        Some(node) => replace(context, round, leader, node),
+        None => join(context, round, leader, bootstrapper.id_for_joining()),
     }
 }
 
@@ -237,7 +225,7 @@ fn join(context: &Context, round: &ProbeRound, leader: &Report, node: NodeId) ->
         return RoundVerdict::Wait(why.to_owned());
     }
     if settings.kind == NodeKind::Witness
-        && let Some(why) = roles::refuse_witness(leader, node)
+        && let Some(why) = roles::refuse_witness(leader, node).or(context.why_witness_waits(leader))
     {
         return RoundVerdict::Wait(why);
     }

@@ -24,6 +24,7 @@
 //! - `host_reachability`: how long each host takes to answer
 //! - `empty_directory`, `startup_checks`, `runtime_checks`, `quarantine`: the decisions in each
 //!   phase
+//! - `neighbours`: when a listed host in another cluster keeps a node from serving
 //! - `stray_calls`: when calls from another cluster stop a running node
 //! - `rebuild`: the restart of a node whose data is disputed
 //! - `bootstrap`: how empty nodes agree on a new cluster
@@ -32,7 +33,8 @@
 //! - `members`: which members a new directory starts with
 //! - `roles`: which nodes may be a witness (a voter that keeps only recent writes) or a standby (a
 //!   learner at a second site)
-//! - `takeover`: how a forced takeover, a restore or a recovery creates a successor cluster
+//! - `takeover`: the only use of the package [`succession`], which decides how a forced takeover, a
+//!   restore or a recovery replaces a cluster
 //!
 //! All drivers share the operations on a data directory: [`directory`] performs the actions,
 //! [`creation`] fills a new directory, and [`offline_replay`] reads the directory of a stopped
@@ -45,6 +47,7 @@ pub mod directory;
 mod empty_directory;
 mod host_reachability;
 mod members;
+mod neighbours;
 pub mod offline_replay;
 mod probe_round;
 mod quarantine;

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId};
 use states::{Micros, Time};
+use succession::Lineage;
 
+use super::bootstrap::Offer;
 use super::host_reachability::HostResponseTimes;
-use super::takeover::supersedes;
 use super::{Action, Context, ExitReason, HostAnswer, Phase, Report};
 use crate::os::log::Level::Warn;
 
@@ -58,11 +59,26 @@ impl ProbeRound {
 
     /// Returns the reports of this node's cluster.
     pub fn reports(&self) -> impl Iterator<Item = &Report> {
-        let reports = self.answers().filter_map(|answer| match answer {
-            HostAnswer::Report(report) if self.is_ours(report) => Some(report),
+        self.any_reports().filter(|report| self.is_ours(report)).chain(&self.own)
+    }
+
+    /// Returns the reports of other hosts, whatever their cluster.
+    pub fn any_reports(&self) -> impl Iterator<Item = &Report> {
+        self.reports_by_address().map(|(_, report)| report)
+    }
+
+    pub fn reports_by_address(&self) -> impl Iterator<Item = (&String, &Report)> {
+        self.answers.iter().filter_map(|(address, answer)| match answer {
+            Some(HostAnswer::Report(report)) => Some((address, report)),
             _ => None,
-        });
-        reports.chain(&self.own)
+        })
+    }
+
+    pub fn offers(&self) -> impl Iterator<Item = &Offer> {
+        self.answers().filter_map(|answer| match answer {
+            HostAnswer::Empty(offer) => Some(offer),
+            _ => None,
+        })
     }
 
     /// Returns the cluster of the host at `address`, if it differs from this node's.
@@ -73,15 +89,9 @@ impl ProbeRound {
         }
     }
 
-    /// Returns whether any host reports that its cluster has superseded `cluster`.
-    pub fn is_superseded(&self, cluster: ClusterId) -> bool {
-        let reports = Vec::from_iter(self.answers().filter_map(|answer| match answer {
-            HostAnswer::Report(its) => Some(its),
-            _ => None,
-        }));
-        let own = reports.iter().filter(|its| its.cluster == cluster);
-        let abandoned = own.flat_map(|its| &its.takeover.abandoned).copied().collect();
-        reports.iter().any(|its| supersedes(&its.superseded, &its.inherited, cluster, &abandoned))
+    /// Returns whether a node with this lineage would stop if it heard all that have reported.
+    pub fn is_superseded(&self, lineage: &Lineage) -> bool {
+        lineage.informed_by(self.any_reports().filter_map(Report::announced)).successor().is_some()
     }
 
     fn is_ours(&self, report: &Report) -> bool {

@@ -4,16 +4,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, NodeId};
+use messages::{Contact, NodeId};
 use states::{Micros, Time};
+use succession::TakeoverState;
 
 use super::host_reachability::MAX_SLOW_HOST_WAIT;
+use super::neighbours::{Conflict, Neighbours, is_unconfirmed};
 use super::probe_round::ProbeRound;
 use super::stray_calls::StrayCalls;
-use super::takeover::TakeoverState;
 use super::{
-    Action, Context, HostAnswer, InspectedNode, LifecycleStatus, ListedHost, Origin, Phase, Report,
-    ServiceState, Warning, bootstrap, quarantine, rebuild, takeover,
+    Action, Context, InspectedNode, LifecycleStatus, ListedHost, Origin, Phase, Report,
+    ServiceState, Warning, bootstrap, quarantine, rebuild,
 };
 use crate::group::integrity::local_state::Integrity;
 use crate::os::log::Level::Warn;
@@ -44,8 +45,7 @@ pub(super) struct Running {
     seen_members: BTreeSet<String>,
     /// The members when the node started. The list does not reflect later joins either.
     members_at_start: BTreeSet<NodeId>,
-    /// What is known about each listed host, by name.
-    neighbours: BTreeMap<String, Neighbour>,
+    neighbours: Neighbours,
     /// Whether a round has completed that began after this node started answering others. So of two
     /// clusters that start at the same time, at least one finds the other.
     has_probed: bool,
@@ -55,27 +55,11 @@ pub(super) struct Running {
     has_serving_peer: bool,
     /// Whether the startup checks found a cluster that may have replaced this node's.
     may_be_superseded: bool,
-    /// Whether the cluster began with an empty state, and so is not one of several restored copies.
-    began_empty: bool,
     next_successor_check: Time,
     /// See [`LifecycleStatus::unmigrated`]. Only `Node::builder` nodes answer status requests.
     unmigrated: BTreeMap<NodeId, String>,
     pub stray_calls: StrayCalls,
     lifecycle_status: LifecycleStatus,
-}
-
-#[derive(Debug)]
-enum Neighbour {
-    /// The host is in this cluster, empty, or down.
-    Harmless,
-    Foreign(ClusterId),
-    /// The host is in another cluster, but as a configured standby, so its clients expect no voter.
-    ForeignStandby(ClusterId),
-    /// The host runs a node that had no free connection to report its cluster. A harmless host
-    /// never becomes busy or denying: a node that starts there later has to ask before it serves.
-    Busy,
-    /// The host runs a node that refused to report its cluster, for this reason.
-    Denying(String),
 }
 
 #[derive(Debug, PartialEq)]
@@ -105,7 +89,7 @@ impl Running {
             warning: None,
             unmigrated: unmigrated.values().cloned().collect(),
             takeover_state: context.settings.takeover_state.clone(),
-            lineage: None,
+            notices: None,
         };
         context.actions.push(Action::Publish(lifecycle_status.clone()));
         let has_serving_peer =
@@ -117,12 +101,11 @@ impl Running {
             next_removal_check: context.now + REMOVAL_INTERVAL,
             seen_members: BTreeSet::new(),
             members_at_start: BTreeSet::new(),
-            neighbours: BTreeMap::new(),
+            neighbours: Neighbours::new(bootstrap::began_empty(identity)),
             has_probed: false,
             awaits_successor: false,
             has_serving_peer,
-            may_be_superseded: context.may_be_replaced(identity.cluster, round),
-            began_empty: bootstrap::began_empty(identity),
+            may_be_superseded: round.is_superseded(&found.lineage),
             next_successor_check: context.now,
             unmigrated,
             stray_calls: StrayCalls::new(&context.settings, found, has_serving_peer),
@@ -199,53 +182,19 @@ impl Running {
     pub fn decide(&mut self, context: &mut Context, round: &ProbeRound) -> Option<Phase> {
         context.schedule_tick_in(POLL_INTERVAL);
         let own = round.own.as_ref()?;
+        let own = &Report { lineage: context.listen(&own.lineage, round), ..own.clone() };
         let has_served = self.has_probed;
         self.awaits_successor = !has_served && self.must_await_successor(context, own, round);
         let is_starting = self.started.is_some_and(|started| context.now < started + JOIN_GRACE);
-        let awaits_old_hosts = context.stop_old_hosts(own, round) && !has_served && is_starting;
+        let awaits_old_hosts = context.tell(own, round) && !has_served && is_starting;
+        context.update_old_hosts(own, round);
         self.has_probed = !self.awaits_successor && !awaits_old_hosts;
         for report in round.reports() {
             self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
         }
         self.leader = round.leader().cloned().or(self.leader.take());
-        for ListedHost { name, address } in &context.settings.others {
-            let is_new = !self.neighbours.contains_key(name);
-            let neighbour = match (round.foreign_cluster_at(address), round.answer(address)) {
-                (Some(cluster), Some(HostAnswer::Report(its)))
-                    if its.takeover.is_configured_standby && !own.superseded.contains(&cluster) =>
-                {
-                    Neighbour::ForeignStandby(cluster)
-                }
-                (Some(cluster), _) => Neighbour::Foreign(cluster),
-                // A firewall may refuse connections, too.
-                (_, Some(HostAnswer::Down)) if is_new && is_unconfirmed(context, own) => {
-                    continue;
-                }
-                (_, Some(HostAnswer::Report(_) | HostAnswer::Empty(_) | HostAnswer::Down)) => {
-                    Neighbour::Harmless
-                }
-                (_, Some(HostAnswer::Busy)) if is_new => Neighbour::Busy,
-                (_, Some(HostAnswer::Denied(why) | HostAnswer::Outdated(why))) if is_new => {
-                    Neighbour::Denying(why.clone())
-                }
-                // Silence must not clear a conflict, or both sides of a partition would serve.
-                (
-                    _,
-                    Some(
-                        HostAnswer::Busy
-                        | HostAnswer::Denied(_)
-                        | HostAnswer::Successor(_)
-                        | HostAnswer::Outdated(_)
-                        | HostAnswer::Silent(_),
-                    )
-                    | None,
-                ) => continue,
-            };
-            self.neighbours.insert(name.clone(), neighbour);
-        }
+        self.neighbours.update(context, own, round);
         self.confirm_restore(context, own);
-        context.yield_to_successor(own, round, has_served);
-        context.yield_to_proof(own, round);
         self.publish(context, own);
         if own.integrity == Integrity::RebuildDue {
             return Some(rebuild::restart(context));
@@ -264,10 +213,8 @@ impl Running {
 
     /// Records that a restored cluster is the only one in its list, once that is known.
     fn confirm_restore(&self, context: &mut Context, own: &Report) {
-        let is_harmless = |host: &ListedHost| {
-            host.member_in(own).is_some()
-                || matches!(self.neighbours.get(&host.name), Some(Neighbour::Harmless))
-        };
+        let is_harmless =
+            |host: &ListedHost| host.member_in(own).is_some() || self.neighbours.is_harmless(host);
         if context.settings.takeover_state.unconfirmed.is_some()
             && (has_precedence(context, own) || context.settings.others.iter().all(is_harmless))
         {
@@ -306,9 +253,9 @@ impl Running {
             Warning { kind, since: known.map_or(context.now, |known| known.since), text }
         });
         let unmigrated = self.unmigrated.values().cloned().collect();
-        let (takeover_state, lineage) =
-            (context.settings.takeover_state.clone(), context.lineage(own));
-        let status = LifecycleStatus { service, warning, unmigrated, takeover_state, lineage };
+        let (takeover_state, notices) =
+            (context.settings.takeover_state.clone(), context.notices(own));
+        let status = LifecycleStatus { service, warning, unmigrated, takeover_state, notices };
         if status != self.lifecycle_status {
             self.lifecycle_status = status.clone();
             context.actions.push(Action::Publish(status));
@@ -323,7 +270,7 @@ impl Running {
     ) -> (ServiceState, Option<(&'static str, String)>) {
         if let Some(warning) = context.takeover_warning(own) {
             let successor = context.settings.takeover_state.successor_of(own.cluster);
-            let service = successor.map_or(ServiceState::Open, |_| ServiceState::OtherCluster);
+            let service = successor.map_or(ServiceState::Open, |_| ServiceState::Superseded);
             return (service, Some(warning));
         }
         let is_member = own.member(own.node).is_some();
@@ -335,7 +282,9 @@ impl Running {
         }
         let serves = has_precedence(context, own);
         let others = || context.settings.others.iter();
-        let conflicts = others().filter_map(|host| self.conflict(context, host, own, serves));
+        let conflicts = others().filter_map(|host| {
+            self.neighbours.conflict(context, host, own, serves, self.has_probed)
+        });
         if let Some(Conflict { stops, kind, text }) = conflicts.min_by_key(|it| !it.stops) {
             let service = if stops { ServiceState::OtherCluster } else { ServiceState::Open };
             return (service, Some((kind, text)));
@@ -351,7 +300,7 @@ impl Running {
         let problem = (is_member && is_late && !absent.is_empty()).then(|| {
             let sites = context.settings.takeover_state.sites(own.cluster, &own.sites);
             let were_left = absent.iter().all(|name| sites.iter().any(|it| it.contains(*name)));
-            let advice = match were_left && !own.superseded.is_empty() {
+            let advice = match were_left && own.lineage.is_chosen() {
                 true => "They were left behind when this cluster replaced another: start them, and \
                      run `raft takeover --rejoin`",
                 false => "Check their logs to see why they have not joined",
@@ -394,98 +343,6 @@ impl Running {
             ("unlisted-member", text)
         })
     }
-
-    /// Describes why a listed host may serve the same clients for another cluster, if it may.
-    fn conflict(
-        &self,
-        context: &Context,
-        host: &ListedHost,
-        own: &Report,
-        serves: bool,
-    ) -> Option<Conflict> {
-        let (name, member) = (&host.name, host.member_in(own));
-        let other = |stops, text| Some(Conflict { stops, kind: "other-cluster", text });
-        let foreign = |cluster: &ClusterId, stops: bool| {
-            let text = format!(
-                "listed host {name} belongs to cluster {:016x}, and this node to {:016x}{}. Stop the \
-                 nodes of the wrong cluster, and empty their data directories",
-                cluster.0,
-                own.cluster.0,
-                if stops { ", so it is not serving clients" } else { "" }
-            );
-            other(stops, text)
-        };
-        let unknown = |why: &str| {
-            let text = format!(
-                "listed host {name} may belong to another cluster, so this node will not serve \
-                 clients until that host responds: {why}. If that host is to stay down, remove it \
-                 from cluster.members, and restart this node"
-            );
-            other(true, text)
-        };
-        let must_answer = !serves && member.is_none() && is_unconfirmed(context, own);
-        let Some(neighbour) = self.neighbours.get(name) else {
-            let why = "it has not answered since this restored node started";
-            return unknown(why).filter(|_| must_answer && self.has_probed);
-        };
-        match (neighbour, member) {
-            (Neighbour::Foreign(cluster), None) if own.superseded.contains(cluster) => {
-                let text = format!(
-                    "listed host {name} belongs to the cluster that this one has superseded: make it \
-                     a member with `raft takeover --rejoin --at {}`. If it is a witness, empty its \
-                     data directory instead",
-                    host.address
-                );
-                other(false, text)
-            }
-            (Neighbour::Foreign(cluster), Some(node))
-                if own.superseded.contains(cluster)
-                    && !own.has_heard(node, takeover::SUSPICIOUS_SILENCE) =>
-            {
-                let (step, command) = match &context.settings.takeover_state.plan {
-                    Some(plan) if plan.upload.is_some() => {
-                        ("", "complete the switch with `raft recover`")
-                    }
-                    _ => ("forced takeover, step 3 of 3: ", "repeat `raft takeover --force`"),
-                };
-                let text = format!(
-                    "{step}node {name} has not joined the new cluster yet. If the command is no \
-                     longer running, {command}"
-                );
-                Some(Conflict { stops: false, kind: "takeover", text })
-            }
-            (Neighbour::Foreign(cluster), _) if !serves || member.is_none() => {
-                foreign(cluster, !serves)
-            }
-            (Neighbour::ForeignStandby(cluster), None) => foreign(cluster, false),
-            // A full port suggests a serving cluster. A joining node knows no members yet.
-            (Neighbour::Busy, None) if !serves && !own.voters.is_empty() => {
-                unknown("it has no free connection")
-            }
-            // Only a restore creates a cluster on each listed host. In any other cluster, a new
-            // standby with a mistyped secret must not stop the voters.
-            (Neighbour::Denying(why), None)
-                if must_answer || (!serves && own.voters.len() == 1 && !self.began_empty) =>
-            {
-                unknown(why)
-            }
-            _ => None,
-        }
-    }
-}
-
-/// A listed host that belongs, or may belong, to another cluster.
-struct Conflict {
-    /// Whether this node stops serving clients because of the conflict.
-    stops: bool,
-    /// The kind of the warning.
-    kind: &'static str,
-    text: String,
-}
-
-/// Returns whether listed hosts that are not members may have restored clusters of their own.
-fn is_unconfirmed(context: &Context, own: &Report) -> bool {
-    context.settings.takeover_state.unconfirmed == Some(own.cluster)
 }
 
 /// Returns whether this node may serve even if a listed host is in another cluster: an operator has
@@ -495,6 +352,6 @@ fn has_precedence(context: &Context, own: &Report) -> bool {
     let listed = settings.others.iter().filter_map(|host| host.member_in(own)).chain([own.node]);
     let among = |nodes: &BTreeSet<NodeId>| listed.clone().filter(|it| nodes.contains(it)).count();
     settings.origin.pinned_cluster().is_some()
-        || Context::is_successor(own)
+        || own.lineage.is_chosen()
         || 2 * among(&own.voters) > settings.others.len() + 1 - among(&own.standbys)
 }

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 
 use messages::{NodeKind, Term};
 use states::{Micros, Time};
+use succession::TakeoverState;
 
 use super::probe_round::ProbeRound;
 use super::runtime_checks::Running;
-use super::takeover::TakeoverState;
 use super::{Action, Context, ExitReason, InspectedNode, Origin, Phase, StartParameters, roles};
 
 /// Number of heartbeat intervals within which a leader hears a running follower.
@@ -85,7 +85,7 @@ impl StartupChecks {
         let above = incarnation;
         let members = round.leader().map(|leader| leader.members.clone());
         let members = members.unwrap_or_else(|| context.planned_members(identity.cluster));
-        context.learn_from_peers(identity.cluster, round);
+        context.listen(&self.found.lineage, round);
         if self.found.is_newly_restored
             && !context.has_bootstrapped
             && context.settings.origin.pinned_cluster().is_none()
@@ -152,20 +152,19 @@ impl StartupChecks {
         ))
     }
 
-    /// Refuses the directory if most listed hosts belong to one other cluster, unless one of the
-    /// two clusters has superseded the other.
+    /// Refuses the directory if most listed hosts belong to one other cluster, unless that is of
+    /// the same service. The mandates then decide which of the two serves.
     fn refuse_foreign(&self, context: &Context, round: &ProbeRound) -> Option<String> {
         let others = &context.settings.others;
         let foreign = || others.iter().filter_map(|host| round.foreign_cluster_at(&host.address));
         let theirs = foreign()
             .find(|id| 2 * foreign().filter(|other| other == id).count() > others.len() + 1)?;
-        let (takeover_state, own) = (&context.settings.takeover_state, self.found.identity.cluster);
-        if (context.settings.has_secret && round.is_superseded(own))
-            || round.is_superseded(theirs)
-            || self.found.superseded.contains(&theirs)
-            // A node that has just moved may have no snapshot yet.
-            || takeover_state.succession.as_ref().is_some_and(|it| it.from == theirs)
-        {
+        let (own, has_secret) = (&self.found.lineage, context.settings.has_secret);
+        let mut lineages =
+            round.any_reports().filter(|it| it.cluster == theirs).map(|it| &it.lineage);
+        // Without the secret, this node would not believe that it has been superseded.
+        let is_settled = |its| own.replaces(its) || (has_secret && own.is_of_same_service(its));
+        if lineages.any(|its| is_settled(its) || round.is_superseded(its)) {
             return None;
         }
         Some(format!(

@@ -77,7 +77,7 @@ impl StrayCalls {
     /// Returns the `given` assessment, restricted if stray calls show that the node must not serve.
     pub fn restrict(&mut self, context: &Context, own: &Report, given: Assessment) -> Assessment {
         let calls = std::mem::take(&mut self.unchecked);
-        if !self.may_yield || Context::is_successor(own) {
+        if !self.may_yield || own.lineage.is_chosen() {
             return given;
         }
         // Within one cluster, a stray call only shows that an address has changed.
@@ -114,9 +114,7 @@ impl StrayCalls {
             let since = *self.leader_calls_since.get_or_insert(context.now);
             let has_lasted = context.now
                 >= since + Micros(STEP_DOWN_ELECTION_TIMEOUTS * context.settings.election.0);
-            // The callers may belong to a superseded cluster, which is about to stop.
-            self.is_conflict_permanent |=
-                has_lasted && own.leader.is_some() && own.superseded.is_empty();
+            self.is_conflict_permanent |= has_lasted && own.leader.is_some();
         }
     }
 }

@@ -1,37 +1,22 @@
-//! Forced takeover. The standbys stop following, and all accept one [`Plan`]. The standby with the
-//! newest log then *founds* the successor cluster with its state, and the others enter it as voters
-//! with empty logs. So Raft itself lets the successor serve only once most of them have the data. A
-//! node of the old cluster stops when it finds the successor.
-//!
-//! A restore of a whole cluster and a recovery follow the same steps, except that every data node
-//! is first sent the state, and all hosts take part.
-//!
-//! All decisions are pure functions, so that they can be model-checked: a node's decisions are
-//! methods of [`TakeoverState`], and those of `raft takeover` are in [`command`]. This file
-//! connects a node's decisions to the lifecycle. Must never act on a step before it is durable in
-//! the takeover state.
+//! Connects the lifecycle to the decisions in [`succession`]: it passes on an operator's requests,
+//! and turns the results into actions. Must never act on a step before it is durable in the
+//! takeover state.
 
-pub mod command;
-mod old_hosts;
-mod peer_reports;
-mod plan;
-mod takeover_state;
+mod exchange;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, Level, LogIndex, LogPosition, NodeId, NodeKind, Supersession};
+use messages::{ClusterId, Contact, Level, LogIndex, LogPosition, NodeId, NodeKind};
 use states::Micros;
-
-pub use self::peer_reports::RunningNodeFacts;
-pub(super) use self::peer_reports::supersedes;
-pub use self::plan::{Plan, Upload};
-pub use self::takeover_state::{Move, Receiver, Request, Stage, Stop, Succession, TakeoverState};
-use super::probe_round::ProbeRound;
-use super::{
-    Action, Context, CreateParameters, HostAnswer, Lifecycle, Lineage, Origin, Phase, Report,
+use succession::{
+    Claim, Lineage, Move, Plan, Receiver, Request, Stage, Stop, Succession, TakeoverState,
 };
+
+use super::probe_round::ProbeRound;
+use super::{Action, Context, CreateParameters, Lifecycle, Origin, Phase, Report};
 pub use crate::group::health::report::TakeoverSummary as Summary;
 use crate::os::log::Level::Warn;
+use crate::storage::Identity;
 
 /// If a member has been silent this long, its host may run a successor. Members report once a
 /// second.
@@ -68,7 +53,7 @@ impl Lifecycle {
         };
         let receiver = Receiver {
             name: &settings.name,
-            cluster,
+            lineage: own.map_or_else(|| Lineage::first(cluster), |own| own.lineage.clone()),
             last,
             has_leader: own.is_some_and(|own| own.leader.is_some()),
             is_witness: settings.kind == NodeKind::Witness,
@@ -93,16 +78,15 @@ fn addresses(report: &Report) -> Vec<String> {
     report.members.iter().map(|member| member.client.clone()).filter(|it| !it.is_empty()).collect()
 }
 
-fn neighbour(report: &Report, has_leader: bool) -> RunningNodeFacts<'_> {
-    let Report { cluster, superseded, inherited, voters, takeover: summary, .. } = report;
-    RunningNodeFacts {
-        cluster: *cluster,
-        superseded,
-        inherited,
-        voters: voters.len(),
-        has_leader,
-        summary,
-    }
+/// Returns the identity of the node `name` as an initial member of the successor `to`.
+fn first_identity(plan: Option<&Plan>, to: ClusterId, name: &str) -> Identity {
+    let planned = plan.into_iter().flat_map(Plan::members);
+    let mut members = BTreeMap::from_iter(planned.map(|it| (it.node, it.name.clone())));
+    // Version 0.4.0 has stored no plan for a successor of one voter.
+    let node = members.iter().find(|(_, its)| *its == name).map_or(NodeId(!to.0), |it| *it.0);
+    members.insert(node, name.to_owned());
+    let joined = plan.is_some_and(|plan| !plan.gives_state_to(name));
+    Identity { cluster: to, node, members, joined }
 }
 
 impl Context {
@@ -133,10 +117,13 @@ impl Context {
     pub(super) fn continue_succession(&mut self, last: LogIndex) -> Phase {
         let (work, takeover_state) =
             self.settings.takeover_state.next_move(&self.settings.name, last);
+        let to = takeover_state.succession.as_ref().map(|it| it.to).unwrap_or_default();
+        let plan = takeover_state.plan.as_ref().filter(|plan| plan.to == to);
+        let identity = first_identity(plan, to, &self.settings.name);
         match work {
             None => {}
-            Some(Move::Found(from, identity)) => self.actions.push(Action::Found(from, identity)),
-            Some(Move::Enter(identity)) => {
+            Some(Move::Found(from)) => self.actions.push(Action::Found(from, identity)),
+            Some(Move::Enter) => {
                 let creation =
                     CreateParameters { identity, level: Level::OLDEST_SERVED, replaces: None };
                 self.actions.extend([Action::Quarantine, Action::Create(creation)]);
@@ -184,110 +171,31 @@ impl Context {
         plan.into_iter().flat_map(Plan::members).cloned().collect()
     }
 
-    /// Returns whether an operator has made this node's cluster take the place of another.
-    pub(super) fn is_successor(own: &Report) -> bool {
-        !Supersession::not_inherited(&own.superseded, &own.inherited).is_empty()
-    }
-
-    /// Records superseded clusters that the cluster which is being restored inherits.
-    pub(super) fn inherit(&mut self, inherited: &BTreeSet<Supersession>) {
-        let mut takeover_state = self.settings.takeover_state.clone();
-        takeover_state.inherited.extend(inherited);
-        self.set_takeover_state(takeover_state);
-    }
-
-    /// Returns whether this node must look for a successor before it serves, since a standby may
-    /// have taken over.
-    pub(super) fn expects_successor(&self, own: &Report) -> bool {
-        self.settings.has_credentials() && !(own.standbys.is_empty() && own.heirs.is_empty())
-    }
-
-    /// Returns whether a round before the start has found a cluster that may stop this one.
-    pub(super) fn may_be_replaced(&self, cluster: ClusterId, round: &ProbeRound) -> bool {
-        let left = self.settings.takeover_state.succession.as_ref().map(|it| it.from);
-        let abandoned = self.settings.takeover_state.abandoned_for(cluster).collect();
-        round.answers().any(|answer| {
-            let HostAnswer::Report(its) = answer else { return false };
-            let may_be_rival = left.is_some_and(|left| its.superseded.contains(&left));
-            supersedes(&its.superseded, &its.inherited, cluster, &abandoned)
-                || (its.cluster != cluster
-                    && (may_be_rival || its.takeover.abandoned.contains(&cluster)))
-        })
-    }
-
-    /// Asks the silent members that may have taken over by force, or `all` silent members.
-    pub(super) fn ask_for_successor(&mut self, own: &Report, all: bool) {
-        if !self.settings.has_credentials() {
-            return;
-        }
-        for member in &own.members {
-            let is_wanted = all || !own.heirs.is_empty() || own.standbys.contains(&member.node);
-            if is_wanted && !own.has_heard(member.node, SUSPICIOUS_SILENCE) {
-                self.ask(member.client.clone());
-                // An address change in the successor is not in this cluster's log, but may be in
-                // the list.
-                let listed = self.settings.others.iter().find(|host| host.name == member.name);
-                if let Some(host) = listed {
-                    self.ask(host.address.clone());
-                }
-            }
-        }
-    }
-
-    /// Updates the takeover state from what the other nodes of this cluster report about takeovers.
-    pub(super) fn learn_from_peers(&mut self, cluster: ClusterId, round: &ProbeRound) {
-        if self.settings.has_secret {
-            let peers = round.reports().map(|report| &report.takeover);
-            self.set_takeover_state(self.settings.takeover_state.after_peers(cluster, peers));
-        }
-    }
-
-    /// Stops this node if another cluster has taken the place of its own. With a secret, all
-    /// answers come from hosts that have proved it.
-    pub(super) fn yield_to_successor(
+    /// Records the claim of the cluster in which an empty node is about to create its directory.
+    /// A node that restores that cluster has its `own`, and hears those of the others in their offers,
+    /// or merged in a report.
+    pub(super) fn record_claim(
         &mut self,
-        own: &Report,
+        cluster: ClusterId,
         round: &ProbeRound,
-        has_served: bool,
+        own: Option<&Claim>,
     ) {
-        if !self.settings.has_secret {
-            return;
-        }
-        let others = Vec::from_iter(round.answers().filter_map(|answer| match answer {
-            HostAnswer::Report(its) => Some(neighbour(its, its.leader.is_some())),
-            _ => None,
-        }));
-        let own = neighbour(own, has_served && own.leader.is_some());
-        self.set_takeover_state(self.settings.takeover_state.after_round(own, &others));
+        let offered = round.offers().filter(|_| own.is_some()).map(|it| it.claim.clone());
+        let running = round.any_reports().filter(|report| report.cluster == cluster);
+        let running = running.filter(|report| report.lineage.successor().is_none());
+        let claims = running.map(|report| Claim::of_lineage(&report.lineage)).chain(offered);
+        let claim = Claim::merge(&Vec::from_iter(claims.chain(own.cloned())));
+        self.set_takeover_state(self.settings.takeover_state.with_claim(cluster, &claim));
     }
 
-    /// Stops this node if a host with other credentials has proved that it runs a successor.
-    pub(super) fn yield_to_proof(&mut self, own: &Report, round: &ProbeRound) {
-        for answer in round.answers() {
-            if let HostAnswer::Successor(successor) = answer {
-                self.set_takeover_state(
-                    self.settings.takeover_state.after_proof(own.cluster, *successor),
-                );
-            }
-        }
-    }
-
-    /// Returns what this node must be able to prove. It announces its cluster only when its report
-    /// would stop the superseded ones, too.
-    pub(super) fn lineage(&self, own: &Report) -> Option<Lineage> {
-        let summary = self.settings.takeover_state.summary(own.cluster, own.last);
-        // An old node can recognize an undone takeover only by its successor. A notice has room for
-        // one, so if there were several, this cluster stands for them.
-        let successor =
-            |old| match Vec::from_iter(own.inherited.iter().filter(|it| it.old == old))[..] {
-                [only] => only.successor,
-                _ => own.cluster,
-            };
-        let announced =
-            own.superseded.iter().filter(|_| !summary.is_tentative && !summary.is_superseded);
-        let superseded = announced.map(|old| (*old, successor(*old))).collect();
-        (self.expects_successor(own) || !own.superseded.is_empty())
-            .then_some(Lineage { cluster: own.cluster, superseded })
+    /// Returns why a witness that `--rejoin` has emptied does not join this leader's cluster yet.
+    pub(super) fn why_witness_waits(&self, leader: &Report) -> Option<String> {
+        let is_told = self.settings.takeover_state.succession.is_some();
+        (is_told && !succession::is_witness_useful(leader.voters.len())).then(|| {
+            "an odd number of nodes vote, so a witness would add nothing. It joins once that number \
+             is even, as after `raft takeover --to`"
+                .to_owned()
+        })
     }
 
     /// Returns the kind and text of the warning for a node that is stopped, or whose successor does
@@ -296,13 +204,10 @@ impl Context {
         let takeover_state = &self.settings.takeover_state;
         let text = match takeover_state.stop_of(own.cluster) {
             Some(Stop { successor: Some(successor), .. }) => {
-                let next = match own.witnesses.contains(&own.node) {
-                    true => "a start with an empty data directory",
-                    false => "`raft takeover --rejoin`",
-                };
                 let text = format!(
                     "cluster {:016x} has superseded this one, so this node has stopped, and keeps \
-                     its files. Next, {next} makes it a member there; see docs/sites.md",
+                     its files. If that cluster is the one you want, `raft takeover --rejoin` \
+                     replaces this node's data by its data. Otherwise see docs/disasters.md",
                     successor.0
                 );
                 return Some(("superseded", text));

@@ -36,6 +36,7 @@ impl Mailbox {
             ServiceState::Pending => Some(Outcome::Stopped),
             ServiceState::Removed => Some(Outcome::Refused(NodeRefusal::NotAMember)),
             ServiceState::OtherCluster => Some(Outcome::Refused(NodeRefusal::OtherCluster)),
+            ServiceState::Superseded => Some(Outcome::Refused(NodeRefusal::Superseded)),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, NodeId};
+use messages::{ClusterId, NodeId, hash_words};
 
 /// The node that a log belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,9 +44,9 @@ pub struct ExpectedOwner {
 pub fn by_names(names: &[String], own: &str) -> Identity {
     assert!(names.iter().any(|name| name == own), "a node is a member of its cluster");
     let sorted: BTreeSet<&str> = names.iter().map(String::as_str).collect();
-    let node = |name: &str| NodeId(hash(sorted.iter().copied().chain([name])));
+    let node = |name: &str| NodeId(hash_words(sorted.iter().copied().chain([name])));
     Identity {
-        cluster: ClusterId(hash(sorted.iter().copied())),
+        cluster: ClusterId(hash_words(sorted.iter().copied())),
         node: node(own),
         members: sorted.iter().map(|name| (node(name), (*name).to_owned())).collect(),
         joined: false,
@@ -57,13 +57,4 @@ pub fn by_names(names: &[String], own: &str) -> Identity {
 pub(crate) fn has_hashed_ids(identity: &Identity) -> bool {
     let names: Vec<String> = identity.members.values().cloned().collect();
     identity.members.get(&identity.node).is_some_and(|own| by_names(&names, own) == *identity)
-}
-
-/// Returns the FNV-1a hash of the names, each ended by a zero. It must be the same on every machine
-/// and in every version.
-pub fn hash<'a>(names: impl Iterator<Item = &'a str>) -> u64 {
-    let bytes = names.flat_map(|name| name.bytes().chain([0]));
-    bytes.fold(0xCBF2_9CE4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01B3)
-    })
 }

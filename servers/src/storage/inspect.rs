@@ -64,7 +64,7 @@ impl Inspection {
     }
 
     /// Returns the membership of the last membership entry in the log.
-    pub(crate) fn logged_members(&self) -> Option<&Membership> {
+    pub fn logged_members(&self) -> Option<&Membership> {
         self.evicted.metadata_entries().iter().chain(&self.entries).rev().find_map(|entry| {
             match &entry.payload {
                 Payload::Members(members) => Some(&**members),

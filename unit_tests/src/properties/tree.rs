@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use messages::health::{ConsistencyCheck, HealthReport};
 use messages::{
     AppendOutcome, BatchOrigin, Contact, Content, Entry, Envelope, FenceRecord, ForwardOutcome,
-    HandshakeReply, HandshakeRequest, Item, Learner, LogPosition, MemberRoles, Membership, Message,
-    NodeId, NotAppended, Operation, Payload, SnapshotMeta, TermStart, WrongClock,
+    HandshakeReply, HandshakeRequest, Item, Learner, LogPosition, Mandate, MemberRoles, Membership,
+    Message, NodeId, NotAppended, Operation, Payload, SnapshotMeta, TermStart, WrongClock,
 };
 
 /// A value of MessagePack.
@@ -156,7 +156,8 @@ fn nodes<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Tree {
 fn roles(roles: &MemberRoles) -> Tree {
     let short = Fields(vec![nodes(&roles.witnesses), nodes(&roles.abandoned)]);
     let superseded = List(roles.superseded.iter().map(|cluster| Number(cluster.0)).collect());
-    let has_inherited = !roles.inherited.is_empty();
+    let has_mandate = roles.mandate != Mandate::default();
+    let has_inherited = has_mandate || !roles.inherited.is_empty();
     let has_sites = has_inherited || roles.sites.iter().any(|site| !site.is_empty());
     let is_long = has_sites || !roles.standbys.is_empty() || !roles.superseded.is_empty();
     let names =
@@ -165,7 +166,9 @@ fn roles(roles: &MemberRoles) -> Tree {
     let long = extended(long, has_sites, [List(roles.sites.iter().map(names).collect())]);
     let inherited =
         roles.inherited.iter().map(|it| Fields(vec![Number(it.old.0), Number(it.successor.0)]));
-    extended(long, has_inherited, [List(inherited.collect())])
+    let long = extended(long, has_inherited, [List(inherited.collect())]);
+    let Mandate { epoch, cluster, service } = roles.mandate;
+    extended(long, has_mandate, [Fields([epoch, cluster.0, service.0].map(Number).into())])
 }
 
 fn membership(members: &Membership) -> Tree {

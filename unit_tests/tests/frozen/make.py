@@ -166,6 +166,7 @@ VALUES = {
     "payload/roles/standbys": (7, ([], [], [300], [7])),
     "payload/roles/sites": (7, ([], [], [], [], [[b"d"], [b"a", b"b"]])),
     "payload/roles/inherited": (7, ([], [], [], [7], [[], []], [(7, 8)])),
+    "payload/roles/mandate": (7, ([], [], [], [], [[], []], [], (300, 8, 7))),
     "item/version": (7, 300),
     "item/origin/ahead": (6, 300, 70_000, 9, 8, 200),
     "snapshot_meta/fenced": (*SNAPSHOT_META, [(2, 300, 70_000)]),

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use proxy::choice::{Candidate, Situation, choose};
-use proxy::relay::{Cause, Lane, Relay};
-use redis_server::proxy_protocol::{End, Pulse};
+use proxy::relay::{Cause, Lane, MAX_ERROR_BYTES, Relay};
+use redis_server::proxy_protocol::{self, End, Kind, Pulse, Setup};
 use servers::group::api::{NodeRefusal, Outcome};
 
 use crate::resp_server::{Open, Random, open};
@@ -171,4 +171,71 @@ fn the_proxy_prefers_the_leader_and_moves_only_for_a_reason() {
         });
         assert_eq!(choose(&Vec::from_iter(candidates), situation), chosen, "{nodes}");
     }
+}
+
+#[test]
+fn state_that_a_client_has_undone_does_not_return_at_a_later_move() {
+    let (server, mut relay) = (open(|_| ()), relay());
+    for (requests, replies) in
+        [("select 1\nset k one", "+OK +OK"), ("select 0", "+OK"), ("exists k", ":0")]
+    {
+        relay.on_input(format!("{requests}\n").as_bytes());
+        assert_eq!((stay(&mut relay, &server, STAMP), &codes(&mut relay)[..]), (None, replies));
+        assert!(relay.end_stay());
+    }
+    for (request, reply) in [("hello 3", "%7"), ("reset", "+RESET"), ("get absent", "$-1")] {
+        relay.on_input(format!("{request}\n").as_bytes());
+        assert_eq!(stay(&mut relay, &server, STAMP), None);
+        assert_eq!(codes(&mut relay).split(' ').next(), Some(reply));
+        assert!(relay.end_stay());
+    }
+}
+
+#[test]
+fn a_long_pipeline_gets_its_errors_in_portions_and_then_holds_no_memory() {
+    let (mut relay, mut answered) = (relay(), 0);
+    relay.on_input(&[&b"ping\n".repeat(100_000)[..], b"blpop q 0\n"].concat());
+    while answered < 100_000 {
+        let (errors, _) = relay.give_up(Cause::Unavailable("down"));
+        assert!(errors > 0 && relay.output().len() < 2 * MAX_ERROR_BYTES, "{errors}");
+        answered += errors;
+        codes(&mut relay);
+    }
+    assert!(relay.is_waiting() && relay.buffered_bytes() < 100, "{}", relay.buffered_bytes());
+}
+
+#[test]
+fn a_write_that_was_not_kept_is_called_uncertain_and_an_empty_line_waits_for_nothing() {
+    let mut relay = relay();
+    relay.on_input(b"\r\n");
+    assert!(!relay.is_waiting());
+    relay.max_held = 10;
+    relay.on_input(b"rpush jobs a-long-job\n");
+    relay.begin_stay(STAMP, Duration::ZERO);
+    relay.frame_input(STAMP);
+    assert!(!relay.end_stay());
+    assert_eq!((relay.give_up(Cause::Closing), &codes(&mut relay)[..]), ((1, 1), "-UNCERTAIN"));
+}
+
+#[test]
+fn the_state_in_a_greeting_counts_towards_the_memory_of_clients_without_a_login() {
+    let server = open(|settings| settings.access.password = config::Password::new("secret"));
+    let setup = Setup { watched: vec![Default::default(); 60_000], ..Setup::default() };
+    let (client, waited) = ("127.0.0.1:1".parse().unwrap(), Duration::ZERO);
+    let (token, epoch, answered, setup_bytes, stamp) = ([0; 16], 1, 1_000, 100, STAMP);
+    let first = proxy_protocol::Open {
+        client,
+        token,
+        epoch,
+        answered,
+        setup,
+        setup_bytes,
+        stamp,
+        doubt: None,
+        waited,
+    };
+    let (mut socket, mut frames) = (server.connect().stream, proxy_protocol::GREETING.to_vec());
+    proxy_protocol::put_message(Kind::Open, 1, &first, &mut frames);
+    socket.write_all(&frames).unwrap();
+    socket.read_to_end(&mut Vec::new()).expect("the node closes the connection");
 }

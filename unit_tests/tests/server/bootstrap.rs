@@ -39,7 +39,7 @@ fn bootstrapped_by(hosts: [&str; 3], order: impl Iterator<Item = usize>) -> [Opt
         let mut bootstrapper =
             Bootstrapper::open(&mut SimulatedDisk::new(), own, None, node as u64).unwrap();
         if hosts[node].starts_with("backup") {
-            bootstrapper.restore_only(hosts[node].to_owned(), String::new());
+            bootstrapper.restore_only(hosts[node].to_owned(), Default::default(), String::new());
         }
         bootstrapper
     });

@@ -8,6 +8,7 @@ use servers::lifecycle::*;
 use servers::storage::{self, Damage, Disk, Identity, Options};
 use simulation::SimulatedDisk;
 use states::{HardState, Micros, Time, WallTime, Write, WriteId};
+use succession::Lineage;
 
 const CLUSTER: ClusterId = ClusterId(7);
 const A: NodeId = NodeId(1);
@@ -58,10 +59,20 @@ fn report(node: NodeId) -> Report {
         standbys: Default::default(),
         heirs: Default::default(),
         sites: Default::default(),
-        superseded: Default::default(),
-        inherited: Default::default(),
+        lineage: Lineage::first(CLUSTER),
         takeover: Default::default(),
     }
+}
+
+/// Returns the lineage of a cluster that an operator has chosen in this epoch of a service.
+fn chosen(cluster: ClusterId, service: ClusterId, epoch: u64) -> Lineage {
+    let mandate = messages::Mandate { epoch, cluster, service };
+    Lineage { cluster, mandate, predecessors: Default::default() }
+}
+
+/// Returns the report of a node of another cluster.
+fn report_of(lineage: Lineage, node: NodeId) -> Report {
+    Report { cluster: lineage.cluster, lineage, ..report(node) }
 }
 
 fn identity() -> Identity {
@@ -78,7 +89,7 @@ fn found() -> InspectedNode {
         is_newly_restored: false,
         is_suspect: false,
         contradicts_list: false,
-        superseded: Default::default(),
+        lineage: Lineage::first(CLUSTER),
         kind: None,
     }
 }

@@ -1,10 +1,11 @@
 //! The position at which the log of a restored application begins.
 
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, Term};
-use servers::lifecycle::creation::{restored_index, restored_term};
+use servers::lifecycle::creation::restored_term;
 use servers::lifecycle::restore_time::{is_first_of, position, ticket};
 use servers::storage::Identity;
 use states::WallTime;
+use succession::restored_index;
 
 const NOW: u64 = 1_800_000_000;
 const OLD: LogPosition = LogPosition { term: Term(7), index: LogIndex(90_000) };

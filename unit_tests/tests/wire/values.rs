@@ -497,6 +497,11 @@ fn fencing_cases() -> Vec<Case> {
                 ..MemberRoles::default()
             }))
         }),
+        case("payload/roles/mandate", {
+            let mandate =
+                messages::Mandate { epoch: 300, cluster: ClusterId(8), service: ClusterId(7) };
+            Payload::Roles(Arc::new(MemberRoles { mandate, ..MemberRoles::default() }))
+        }),
         case("snapshot_meta/roles", SnapshotMeta { roles, ..snapshot_meta(Level::TWELFTH, 0) }),
         case("message/heartbeat/released", {
             let (released, awaited) = (index, vec![NodeId(2)]);

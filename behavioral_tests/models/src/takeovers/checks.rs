@@ -1,8 +1,8 @@
 //! The guarantees of a forced takeover, a restore and a recovery (`docs/guarantees.md`), as the model
 //! checks them.
 
-use servers::lifecycle::takeover::command::{Goal, Role, Step};
-use servers::lifecycle::takeover::{Request, TakeoverState};
+use succession::command::{Goal, Role, Step};
+use succession::{Request, TakeoverState};
 
 use super::node::{Bits, HOSTS, NAMES, bits, has, place};
 use super::operator::Operator;
@@ -20,6 +20,8 @@ pub(super) enum Expectation {
     Voters(&'static [usize]),
     /// A cluster serves, or does after the operator has run this command and followed its advice.
     NoDeadEnd(Goal),
+    /// Just these hosts belong to a cluster that serves, and run.
+    Serving(&'static [usize]),
     /// The first cluster still serves.
     Unchanged,
     /// All hosts that run are members of a cluster that serves, and hold its log.
@@ -98,28 +100,29 @@ impl World {
 
     pub fn check_round(&mut self, host: usize, after: &TakeoverState) {
         let (cluster, before) = (self.files(host).cluster, &self.nodes[host].takeover_state);
-        let was_told = |other| before.abandoned.contains(&(cluster, other));
-        let (holds, rule) = match (before.successor_of(cluster), after.stop_of(cluster)) {
-            (Some(successor), stop) if stop.and_then(|it| it.successor) != Some(successor) => {
-                (self.abandoned.contains(&successor), "a superseded node stays stopped")
-            }
-            (None, Some(stop)) if !stop.is_for_rival => {
-                (!stop.successor.is_some_and(was_told), "an abandoned successor stops nobody")
-            }
-            _ => return,
-        };
-        self.require(holds, rule);
+        if let Some(successor) = before.successor_of(cluster) {
+            let holds =
+                after.successor_of(cluster).is_some() || self.abandoned.contains(&successor);
+            self.require(holds, "a superseded node stays stopped");
+        }
     }
 
     pub fn check_at_rest(&mut self) {
         let servers = Vec::from_iter(HOSTS.filter(|host| self.serves(*host)));
-        let is_alone = |one: &usize| servers.iter().all(|it| it == one || !self.reaches(*one, *it));
+        let lineage = |host: usize| self.nodes[host].lineage(NAMES[host]);
+        let are_rivals = |one, other| {
+            self.reaches(one, other) && lineage(one).is_of_same_service(&lineage(other))
+        };
+        let is_alone = |one: &usize| servers.iter().all(|it| it == one || !are_rivals(*one, *it));
         let are_apart = servers.iter().all(is_alone);
-        self.require(are_apart, "of clusters that reach each other, at most one goes on serving");
+        self.require(
+            are_apart,
+            "of a service's clusters that reach each other, at most one serves",
+        );
         let ignores_stop = |(server, peer): (usize, usize)| {
             let (cluster, takeover_state) =
                 (self.files(server).cluster, &self.nodes[peer].takeover_state);
-            let successor = takeover_state.stop_of(cluster).filter(|it| !it.is_for_rival);
+            let successor = takeover_state.stop_of(cluster);
             self.nodes[peer].running().is_some_and(|files| files.cluster == cluster)
                 && self.reaches(server, peer)
                 && successor
@@ -174,6 +177,11 @@ impl World {
                 let holds = voters == Some(bits(wanted.iter().copied()));
                 self.require(holds, "a cluster with the expected voters serves");
             }
+            Expectation::Serving(wanted) => {
+                let serves = |host: &usize| self.leader_of(*host).is_some_and(|it| self.serves(it));
+                let holds = bits(HOSTS.filter(serves)) == bits(wanted.iter().copied());
+                self.require(holds, "the cluster that was chosen last serves, and so does a copy");
+            }
             Expectation::Unchanged => {
                 let holds = self.server().is_some_and(|it| self.files(it).cluster == FIRST_CLUSTER);
                 self.require(holds, "the first cluster still serves");
@@ -225,7 +233,7 @@ impl World {
 
     /// Returns the last words of a command.
     fn run_to_end(&mut self, goal: Goal, at: usize, without: Bits) -> Result<String, String> {
-        match self.operator(goal, at, without) {
+        match self.operator(goal, at, without, false) {
             Ok(operator) => self.operators[0] = Some(operator),
             Err(refusal) => return Ok(refusal),
         }

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use messages::{
-    ClusterId, Contact, Learner, LogPosition, MemberRoles, Membership, NodeId, NodeKind, Sites,
-    Supersession,
+    ClusterId, Contact, Learner, LogPosition, Mandate, MemberRoles, Membership, NodeId, NodeKind,
+    Sites,
 };
-use servers::lifecycle::takeover::command::{HeldState, Host, Role};
-use servers::lifecycle::takeover::{Move, Plan, Receiver, TakeoverState};
+use succession::command::{HeldState, Host, Role};
+use succession::{Lineage, Move, Plan, Receiver, TakeoverState};
 
 pub(super) const NAMES: [&str; 4] = ["a", "d", "e", "f"];
 pub(super) const HOSTS: std::ops::Range<usize> = 0..NAMES.len();
@@ -38,7 +38,7 @@ pub(super) struct Files {
     pub writes: Bits,
     pub members: [Option<Role>; 4],
     pub superseded: BTreeSet<ClusterId>,
-    pub inherited: BTreeSet<Supersession>,
+    pub mandate: Mandate,
     pub sites: Sites,
 }
 
@@ -67,8 +67,15 @@ impl Files {
             ..Membership::of(nodes(Role::Voter))
         };
         let (standbys, superseded) = (nodes(Role::Standby).collect(), self.superseded.clone());
-        let (sites, inherited) = (self.sites.clone(), self.inherited.clone());
-        (members, MemberRoles { standbys, superseded, sites, inherited, ..MemberRoles::default() })
+        let (sites, mandate) = (self.sites.clone(), self.mandate);
+        (members, MemberRoles { standbys, superseded, sites, mandate, ..MemberRoles::default() })
+    }
+
+    /// Returns the lineage of a node with these files. A backup has no takeover state.
+    pub fn lineage(&self, takeover_state: &TakeoverState) -> Lineage {
+        let (superseded, mandate) = (self.superseded.clone(), self.mandate);
+        takeover_state
+            .lineage(self.cluster, &MemberRoles { superseded, mandate, ..MemberRoles::default() })
     }
 
     /// Returns these files as the state that a command sends. Its hash ends with the writes.
@@ -80,8 +87,6 @@ impl Files {
             cluster: self.cluster,
             last: self.last,
             sites: roles.hosts_by_site(&members),
-            inherited: roles.supersessions(self.cluster),
-            supersedes: roles.superseded,
             ..HeldState::default()
         }
     }
@@ -98,6 +103,8 @@ pub(super) struct Node {
     pub uploads: BTreeSet<u64>,
     /// The number of disks that it has lost, from which the ticket of an empty directory follows.
     pub lost_disks: u64,
+    /// The hosts that its settings do not list.
+    pub unlisted: Bits,
     pub leads: bool,
     /// It has ended a round of questions since it started.
     pub has_asked: bool,
@@ -135,6 +142,18 @@ impl Node {
         self.files.as_ref().map_or(ticket, |files| files.cluster)
     }
 
+    pub fn lineage(&self, name: &str) -> Lineage {
+        let of_files = self.files.as_ref().map(|files| files.lineage(&self.takeover_state));
+        of_files.unwrap_or_else(|| Lineage::first(self.cluster(name)))
+    }
+
+    /// Returns the lineage that it tells other nodes.
+    pub fn announced(&self) -> Option<Lineage> {
+        let state = &self.takeover_state;
+        let files = self.running().filter(|it| state.has_entries(it.cluster, it.last.index))?;
+        Some(files.lineage(state))
+    }
+
     /// Returns whether it exchanges messages in this cluster.
     pub fn takes_part_in(&self, cluster: ClusterId) -> bool {
         self.running().is_some_and(|it| it.cluster == cluster)
@@ -147,9 +166,15 @@ impl Node {
 
     /// Gives it an empty disk.
     pub fn replace_disk(&mut self) {
-        let Node { clock_ahead, lost_disks, mut forgotten, files, .. } = mem::take(self);
+        let Node { clock_ahead, unlisted, lost_disks, mut forgotten, files, .. } = mem::take(self);
         forgotten.extend(files.map(|files| files.cluster));
-        *self = Node { clock_ahead, lost_disks: lost_disks + 1, forgotten, ..Node::default() };
+        *self = Node {
+            clock_ahead,
+            unlisted,
+            lost_disks: lost_disks + 1,
+            forgotten,
+            ..Node::default()
+        };
     }
 
     /// Moves its files as the driver would, and returns the takeover state that it is to store
@@ -165,9 +190,12 @@ impl Node {
         let kept = |cluster| self.aside.iter().position(|files| files.cluster == cluster);
         self.files = match work {
             Move::Quarantine => None,
-            Move::Enter(identity) => Some(Files { cluster: identity.cluster, ..Files::default() }),
+            Move::Enter => {
+                let cluster = takeover_state.succession.as_ref().expect("a move").to;
+                Some(Files { cluster, ..Files::default() })
+            }
             Move::Return(cluster) => kept(cluster).map(|place| self.aside.remove(place)),
-            Move::Found(from, _) => {
+            Move::Found(from) => {
                 let plan = self.takeover_state.plan.as_ref().expect("a plan");
                 Some(match &plan.upload {
                     Some(upload) => {
@@ -192,7 +220,7 @@ impl Node {
     pub fn receiver<'a>(&self, name: &'a str, has_leader: bool) -> Option<Receiver<'a>> {
         self.answers().then(|| Receiver {
             name,
-            cluster: self.cluster(name),
+            lineage: self.lineage(name),
             last: self.files.as_ref().map(|files| files.last),
             has_leader,
             is_witness: false,
@@ -209,9 +237,13 @@ impl Node {
             kind: if name == NAMES[0] { NodeKind::Data } else { NodeKind::Standby },
             is_empty: self.files.is_none(),
             cluster: self.cluster(name),
+            lineage: self.lineage(name),
             uploads: Some(self.uploads.clone()),
             takeover_state: self.takeover_state.clone(),
-            listed: NAMES.map(str::to_owned).into(),
+            listed: HOSTS
+                .filter(|it| !has(self.unlisted, *it))
+                .map(|it| NAMES[it].to_owned())
+                .collect(),
             is_intact: true,
             is_settled: true,
             clock_ahead: self.clock_ahead,
@@ -222,8 +254,6 @@ impl Node {
         let standbys = members.clone().filter(|(_, role)| *role == Role::Standby);
         let standbys = BTreeSet::from_iter(standbys.map(|(name, _)| name));
         Some(Host {
-            superseded: files.superseded.clone(),
-            inherited: files.inherited.clone(),
             sites: files.sites.clone(),
             last: files.last,
             members: members.collect(),
@@ -255,7 +285,7 @@ fn inherit(old: &Files, plan: &Plan) -> Files {
         writes: old.writes,
         members: NAMES.map(role),
         superseded: roles.superseded,
-        inherited: roles.inherited,
+        mandate: roles.mandate,
         sites: roles.sites,
     }
 }

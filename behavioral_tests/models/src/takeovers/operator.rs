@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use servers::lifecycle::takeover::Request;
-use servers::lifecycle::takeover::command::{Command, Goal, HeldState, Host, Role, Step};
+use states::WallTime;
+use succession::Request;
+use succession::TakeoverState;
+use succession::command::{Command, Goal, HeldState, Host, Role, Step};
 
 use super::node::{Bits, HOSTS, NAMES, bits, has, place};
 use super::world::World;
@@ -38,24 +40,42 @@ impl World {
     }
 
     /// Starts a command, or returns why it refuses to start.
-    pub fn operator(&self, goal: Goal, at: usize, without: Bits) -> Result<Operator, String> {
-        let found = self.answering(at);
+    pub fn operator(
+        &self,
+        goal: Goal,
+        at: usize,
+        without: Bits,
+        supersedes: bool,
+    ) -> Result<Operator, String> {
+        let found = self.answering(at) & !self.nodes[at].unlisted;
         let names = HOSTS.filter(|host| has(without, *host)).map(|host| NAMES[host].to_owned());
-        let mut command = Command::new(goal, BTreeSet::from_iter(names), &self.reports(at, found))?;
+        let (without_names, now) = (BTreeSet::from_iter(names), WallTime(self.clock()));
+        let mut command =
+            Command::new(goal, without_names, &self.reports(at, found), [].into(), now)?;
         if goal == Goal::Restore {
-            command.set_source(self.backup.as_ref().expect("the scenario takes one").as_source());
+            let backup = self.backup.as_ref().expect("the scenario takes one");
+            let superseded = supersedes.then(|| backup.lineage(&TakeoverState::default()));
+            command.set_source(HeldState { superseded, ..backup.as_source() });
         }
         let files = HOSTS.filter(|it| has(found, *it)).filter_map(|it| self.nodes[it].running());
         let named = files.map(|files| files.with_role(Role::Standby));
         let known = named.fold(found, |known, standbys| known | standbys);
+        let without = without | self.nodes[at].unlisted;
         Ok(Operator { command, goal, at, without, found, known, orders: Vec::new() })
     }
 
     /// Starts a command at this host, unless two are running.
-    pub fn begin_command(&mut self, goal: Goal, at: usize, omits_silent: bool) -> Option<()> {
-        let without = if omits_silent { bits(HOSTS) & !self.answering(at) } else { 0 };
+    pub fn begin_command(
+        &mut self,
+        goal: Goal,
+        at: usize,
+        omits_silent: bool,
+        supersedes: bool,
+    ) -> Option<()> {
+        let listed = bits(HOSTS) & !self.nodes[at].unlisted;
+        let without = if omits_silent { listed & !self.answering(at) } else { 0 };
         let free = self.operators.iter().position(Option::is_none)?;
-        self.operators[free] = self.operator(goal, at, without).ok();
+        self.operators[free] = self.operator(goal, at, without, supersedes).ok();
         Some(())
     }
 
@@ -103,6 +123,7 @@ impl World {
         let takeover_state =
             self.nodes[host].takeover_state.after_request(request.clone(), &receiver).ok()?;
         self.check_request(host, &request);
+        let before = self.nodes[host].lineage(name);
         let node = &mut self.nodes[host];
         node.takeover_state = takeover_state;
         let is_restore =
@@ -116,11 +137,17 @@ impl World {
             Request::Return { cluster, .. } if self.abandoned.contains(&cluster) => {
                 node.promised = 0
             }
-            Request::Resume { abandoned, .. } => {
+            Request::Resume { cluster, .. } => {
+                let withdrawn = node.takeover_state.withdrawn.iter().copied();
+                let given_up = withdrawn.chain(before.successor()).filter(|it| *it != cluster);
+                let given_up = BTreeSet::from_iter(given_up);
                 if operator.goal == Goal::Cancel && operator.without == 0 {
-                    self.cancelled.extend(abandoned.difference(&self.abandoned));
+                    self.cancelled.extend(given_up.difference(&self.abandoned));
                 }
-                self.abandoned.extend(abandoned);
+                self.abandoned.extend(given_up);
+                if operator.goal == Goal::Resume {
+                    self.abandoned.extend(self.established.iter().filter(|it| **it != cluster));
+                }
             }
             _ => {}
         }

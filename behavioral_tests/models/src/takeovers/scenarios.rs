@@ -1,11 +1,9 @@
 //! The bounds of the model: which events happen, and in which order.
 
-use servers::lifecycle::takeover::command::Goal::{
-    self, Cancel, Force, Recover, Rejoin, Restore, Resume,
-};
+use succession::command::Goal::{self, Cancel, Force, Recover, Rejoin, Restore, Resume};
 
 use self::Event::*;
-use super::checks::Expectation::{self, Complete, NoDeadEnd, Restored, Unchanged, Voters};
+use super::checks::Expectation::{self, Complete, NoDeadEnd, Restored, Serving, Unchanged, Voters};
 
 const A: usize = 0;
 const D: usize = 1;
@@ -35,6 +33,16 @@ pub(super) enum Event {
     Run(Goal, usize),
     /// The same, with `--without` for each node that does not answer.
     RunWithoutSilent(Goal, usize),
+    /// The same for `raft restore --cluster --supersede`.
+    Supersede(usize),
+    /// These hosts list only each other from now on.
+    List(&'static [usize]),
+    /// These hosts restore the backup one by one, and list only each other. One of them may refuse.
+    RestoreByHost(&'static [usize]),
+    /// The same with `--supersede`.
+    SupersedeByHost(&'static [usize]),
+    /// All clocks go back by a day.
+    SetClocksBack,
     /// The commands that run are killed. A suspended one is not.
     KillCommands,
     /// The only command pauses, so that its next requests arrive late.
@@ -79,6 +87,11 @@ const fn scenario(name: &'static str, about: &'static str, events: &'static [Eve
 /// Returns a scenario with three voters, whose settings name their cluster, and one standby.
 const fn of_three(name: &'static str, about: &'static str, events: &'static [Event]) -> Scenario {
     Scenario { voters: 3, is_pinned: true, standbys: 1, ..scenario(name, about, events) }
+}
+
+/// Returns a scenario with one voter, one standby and two spare hosts, all with a pinned id.
+const fn of_two(name: &'static str, about: &'static str, events: &'static [Event]) -> Scenario {
+    Scenario { is_pinned: true, standbys: 1, ..scenario(name, about, events) }
 }
 
 #[rustfmt::skip]
@@ -185,19 +198,21 @@ pub(super) static SCENARIOS: &[Scenario] = &[
     ]) },
     of_three("T24", "hosts that a restore has left out return", &[
         Write, Rest, Backup, Crash(ALL), EmptyStopped(&[A, F]), Start(&[A, F]),
-        RunWithoutSilent(Restore, A), Expect(Restored), Start(ALL), Rest, Run(Rejoin, A),
+        RunWithoutSilent(Restore, A), Expect(Serving(&[])),
+        Supersede(A), Expect(Restored), Start(ALL), Rest, Run(Rejoin, A),
         Expect(Restored), Expect(Voters(THREE)),
     ]),
     of_three("T25", "a client writes while a restore switches", &[
         Backup, Run(Restore, F), Write, Expect(Complete),
     ]),
     Scenario { standbys: 2, ..scenario("T26", "a backup of an abandoned successor moves the voters", &[
-        Crash(&[A]), Run(Force, D), Rest, Backup, Start(&[A]), Rest, Crash(SECOND), Run(Resume, A),
-        Rest, EmptyStopped(SECOND), Start(&[D, E]), Rest, RunWithoutSilent(Restore, D),
+        Crash(&[A]), Run(Force, D), Rest, Backup, Crash(SECOND), EmptyStopped(SECOND),
+        Start(THREE), Rest, RunWithoutSilent(Restore, D),
         Expect(Voters(&[D, E])), Expect(Complete),
     ]) },
     Scenario { voters: 2, standbys: 0, ..of_three("T27", "a late request reaches a replaced disk", &[
-        Backup, Crash(&[A, D]), EmptyStopped(&[A, D]), Start(&[A, D]), RunWithoutSilent(Restore, A),
+        Backup, List(&[A, D]), Crash(&[A, D]), EmptyStopped(&[A, D]), Start(&[A, D]),
+        RunWithoutSilent(Restore, A),
         SuspendCommand, Rest, RunWithoutSilent(Restore, A), Rest,
         Crash(&[A]), EmptyStopped(&[A]), Start(&[A]), RunWithoutSilent(Restore, A), KillCommands,
         ContinueCommand, Rest, RunWithoutSilent(Recover, D), Expect(NoDeadEnd(Recover)),
@@ -206,5 +221,50 @@ pub(super) static SCENARIOS: &[Scenario] = &[
         Crash(&[A, D]), EmptyStopped(&[A, D]), Start(ALL), Run(Recover, A), KillCommands, Rest,
         Run(Cancel, F), SuspendCommand, Rest, Run(Recover, A), ContinueCommand,
         Expect(NoDeadEnd(Recover)),
+    ]),
+    of_two("T29", "a copy is made on a host with production's pinned id", &[
+        Backup, List(&[F]), Start(&[F]), Run(Restore, F), Write, Expect(Serving(&[A, D, F])),
+    ]),
+    of_two("T30", "a copy is made over a standby's directory, and then of an undone takeover", &[
+        Backup, RestoreByHost(&[D]), Rest, Write, Expect(Unchanged), Crash(&[A]), Run(Force, D),
+        Rest, Backup, Crash(&[D]), EmptyStopped(&[D]), Start(&[A]), RestoreByHost(&[D]),
+        Expect(Serving(&[A, D])), RestoreByHost(&[D]), Expect(Serving(&[A, D])),
+    ]),
+    of_two("T31", "a cluster is restored in place, and then moves with the same backup", &[
+        Backup, RestoreByHost(&[A, D]), Write, SupersedeByHost(&[F]), Expect(Serving(&[F])),
+    ]),
+    of_two("T32", "the first site returns, and reaches only a successor that has stopped", &[
+        Crash(&[A]), Run(Force, D), Rest, Backup, SupersedeByHost(&[F]), Rest, CutOff(&[F]),
+        Start(&[A]), Expect(Serving(&[F])),
+    ]),
+    of_two("T33", "the second site is restored host by host, twice, and the first returns", &[
+        Backup, Crash(&[A]), SupersedeByHost(&[D]), RestoreByHost(&[D, E]), Start(&[A]),
+        Expect(Serving(&[D, E])),
+    ]),
+    of_two("T34", "leftover directories are restored, before and after they have stopped", &[
+        Backup, CutOff(&[F]), SupersedeByHost(&[F]), RestoreByHost(&[A, D]), RestoreByHost(&[A, D]),
+        CutOff(&[]), Expect(Serving(&[F])), RestoreByHost(&[A, D]), Expect(Serving(&[F])),
+        SupersedeByHost(&[A, D]), Expect(Serving(&[A, D])),
+    ]),
+    of_two("T35", "a standby that has missed two restores takes over", &[
+        Backup, CutOff(&[D]), RunWithoutSilent(Restore, A), Rest, List(&[A]), Run(Restore, A), Rest,
+        Run(Force, D), Rest, CutOff(&[]), Expect(Serving(&[D])),
+    ]),
+    of_two("T36", "the old cluster is kept before it has seen its successor, which returns", &[
+        List(&[A, D]), Crash(&[A]), Run(Force, D), Rest, Crash(&[D]), Start(&[A]), Rest,
+        Run(Resume, A), Rest, Start(&[D]), Expect(Serving(&[A])), Run(Rejoin, A), Expect(Serving(&[A, D])),
+    ]),
+    of_two("T37", "a wrong clock picks the earlier of two choices, and --resume corrects that", &[
+        Backup, CutOff(&[F]), SupersedeByHost(&[F]), SetClocksBack, RunWithoutSilent(Resume, A), Rest,
+        CutOff(&[]), Expect(Serving(&[F])), Crash(&[F]), Run(Resume, A), Rest, Start(&[F]),
+        Expect(Serving(&[A, D])),
+    ]),
+    of_two("T38", "a move to new hosts is interrupted, and repeated with a wrong clock", &[
+        Backup, List(&[E, F]), Start(&[E, F]), Supersede(F), CrashAny, KillCommands, SetClocksBack,
+        Start(ALL), Rest, Supersede(E), Expect(Serving(&[E, F])),
+    ]),
+    of_two("T39", "a takeover is cancelled beside a later choice, which stays", &[
+        Backup, CutOff(&[F]), SupersedeByHost(&[F]), Crash(&[A]), List(&[A, D]), Run(Force, D),
+        KillCommands, Rest, Run(Cancel, D), Rest, Start(&[A]), CutOff(&[]), Expect(NoDeadEnd(Force)),
     ]),
 ];

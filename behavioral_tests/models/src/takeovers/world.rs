@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use messages::{ClusterId, LogIndex, LogPosition, Term, site_votes};
-use servers::lifecycle::takeover::command::Role;
-use servers::lifecycle::takeover::{RunningNodeFacts, Stage, Summary, TakeoverState};
+use succession::command::{Goal, Role};
+use succession::{Claim, Stage, TakeoverState};
 
 use super::node::{Bits, Files, HOSTS, NAMES, Node, bits, has, place};
 use super::operator::Operator;
@@ -13,6 +13,8 @@ use crate::scenario::State;
 
 pub(super) const FIRST_CLUSTER: ClusterId = ClusterId(1);
 const DAY: i64 = 86_400_000_000;
+/// The time at which a scenario begins. Each event takes a second.
+const START: u64 = 20_000 * DAY as u64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -43,6 +45,8 @@ pub(super) struct World {
     /// The number of events so far.
     pub past: usize,
     pub writes: usize,
+    /// The number of days by which all clocks have been set back.
+    pub days_back: u64,
     pub backup: Option<Files>,
     /// The settings name the first cluster, so an empty node joins no other unless it is told to.
     pub is_pinned: bool,
@@ -101,6 +105,10 @@ impl State for World {
 }
 
 impl World {
+    pub fn clock(&self) -> u64 {
+        START + 1_000_000 * self.past as u64 - self.days_back * DAY as u64
+    }
+
     pub fn reaches(&self, one: usize, other: usize) -> bool {
         has(self.cut_off, one) == has(self.cut_off, other)
     }
@@ -255,6 +263,7 @@ impl World {
         let is_wanted = |leader: &usize| {
             self.serves(*leader)
                 && self.reaches(host, *leader)
+                && !has(self.nodes[host].unlisted, *leader)
                 && pinned.is_none_or(|pinned| pinned == self.files(*leader).cluster)
         };
         let Some(leader) = HOSTS.into_iter().find(is_wanted) else {
@@ -272,7 +281,10 @@ impl World {
             let told = self.peers(leader) & voters;
             HOSTS.filter(|voter| has(told, *voter)).for_each(|voter| self.copy(leader, voter));
         }
-        self.nodes[host].takeover_state = takeover_state.after_admission();
+        let lineage = self.nodes[leader].lineage(NAMES[leader]);
+        self.nodes[host].takeover_state = takeover_state
+            .after_admission()
+            .with_claim(lineage.cluster, &Claim::of_lineage(&lineage));
         self.nodes[host].uploads.clear();
         self.copy(leader, host);
         Some(())
@@ -286,25 +298,11 @@ impl World {
     }
 
     fn marks_after_round(&self, host: usize) -> Option<TakeoverState> {
-        let summary = |node: &Node| {
-            node.running().map(|files| node.takeover_state.summary(files.cluster, files.last.index))
-        };
-        let summaries: [Option<Summary>; 4] = self.nodes.each_ref().map(summary);
-        let neighbour = |other: usize| {
-            let (summary, files) = (summaries[other].as_ref()?, self.nodes[other].running()?);
-            Some(RunningNodeFacts {
-                cluster: files.cluster,
-                superseded: &files.superseded,
-                inherited: &files.inherited,
-                voters: files.with_role(Role::Voter).count_ones() as usize,
-                has_leader: self.leader_of(other).is_some()
-                    && (other != host || self.nodes[host].has_asked),
-                summary,
-            })
-        };
+        let node = &self.nodes[host];
         let reached = HOSTS.filter(|other| *other != host && self.reaches(host, *other));
-        let others = Vec::from_iter(reached.filter_map(neighbour));
-        Some(self.nodes[host].takeover_state.after_round(neighbour(host)?, &others))
+        let others = Vec::from_iter(reached.filter_map(|other| self.nodes[other].announced()));
+        let own = node.running()?.lineage(&node.takeover_state);
+        Some(node.takeover_state.after_hearing(&own, &others))
     }
 
     fn suffer(&mut self, event: Event, chosen: usize) -> Option<()> {
@@ -328,8 +326,16 @@ impl World {
                 }
             }
             Event::CutOff(hosts) => self.cut_off = bits(hosts.iter().copied()),
-            Event::Run(goal, at) => self.begin_command(goal, at, false)?,
-            Event::RunWithoutSilent(goal, at) => self.begin_command(goal, at, true)?,
+            Event::Run(goal, at) => self.begin_command(goal, at, false, false)?,
+            Event::RunWithoutSilent(goal, at) => self.begin_command(goal, at, true, false)?,
+            Event::Supersede(at) => self.begin_command(Goal::Restore, at, true, true)?,
+            Event::List(hosts) => {
+                let unlisted = bits(HOSTS) & !bits(hosts.iter().copied());
+                hosts.iter().for_each(|host| self.nodes[*host].unlisted = unlisted);
+            }
+            Event::RestoreByHost(hosts) => self.restore_by_host(hosts, false),
+            Event::SupersedeByHost(hosts) => self.restore_by_host(hosts, true),
+            Event::SetClocksBack => self.days_back += 1,
             Event::KillCommands => self.operators = Default::default(),
             Event::SuspendCommand => self.suspended = self.operators[0].take(),
             Event::ContinueCommand => self.operators[1] = self.suspended.take(),

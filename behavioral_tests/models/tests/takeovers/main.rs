@@ -146,3 +146,58 @@ fn a_replaced_disk_does_not_enter_a_successor_again() {
 fn a_repeated_recovery_and_a_cancellation_do_not_both_succeed() {
     holds("T28", 1);
 }
+
+#[test]
+fn a_pinned_id_makes_no_copy_a_successor() {
+    holds("T29", 1);
+}
+
+#[test]
+fn no_copy_stops_production() {
+    holds("T30", 1);
+}
+
+#[test]
+fn an_older_backup_supersedes_the_present_cluster() {
+    holds("T31", 1);
+}
+
+#[test]
+fn stopped_nodes_pass_the_mandate_on() {
+    holds("T32", 1);
+}
+
+#[test]
+fn a_restore_in_place_continues_the_service() {
+    holds("T33", 1);
+}
+
+#[test]
+fn leftover_directories_do_not_outrank_a_forced_choice() {
+    holds("T34", 1);
+}
+
+#[test]
+fn a_forced_choice_outranks_restores_that_it_has_missed() {
+    holds("T35", 1);
+}
+
+#[test]
+fn resuming_outranks_an_unseen_successor() {
+    holds("T36", 1);
+}
+
+#[test]
+fn a_wrong_clock_leaves_one_cluster_and_can_be_corrected() {
+    holds("T37", 1);
+}
+
+#[test]
+fn an_interrupted_move_is_repaired_by_repeating() {
+    holds("T38", 1);
+}
+
+#[test]
+fn a_cancelled_takeover_leaves_one_cluster() {
+    holds("T39", 1);
+}

@@ -68,7 +68,9 @@ fn one_command_restores_a_cluster_that_serves() {
 
     let restored = site.ok(1, "restore monday.raft --cluster --yes");
     assert!(
-        restored.ends_with("done: a, b, c vote\n") && !restored.contains(&cluster),
+        restored.ends_with("done: a, b, c vote\n")
+            && restored.contains(&format!("cluster {cluster} will stop"))
+            && !restored.contains(&format!("serving as cluster {cluster}")),
         "{restored}"
     );
     assert_eq!(site.ok(0, "cli get kept"), "yes\n");
@@ -118,7 +120,7 @@ fn new_hosts_get_the_users_of_the_source_unless_those_lock_the_operator_out() {
     let node = start();
     site.ok(0, "cli acl setuser fired on >pw ~* +@all");
     site.ok(0, "backup monday.raft");
-    site.ok(0, "cli acl setuser default resetpass >current");
+    site.ok(0, "cli acl setuser default off");
     site.ok(0, "backup tuesday.raft");
     drop(node);
     site.empty(0);
@@ -129,7 +131,7 @@ fn new_hosts_get_the_users_of_the_source_unless_those_lock_the_operator_out() {
     done(&without_secret("monday.raft"));
     site.await_logins(0, &["hush", "fired pw"]);
     failed(&without_secret("tuesday.raft --with-users"), 1, "the nodes have switched");
-    site.await_logins(0, &["current", "fired pw"]);
+    site.await_logins(0, &["fired pw"]);
 }
 
 #[test]
@@ -381,7 +383,7 @@ fn hosts_that_a_recovery_has_left_out_stop_and_rejoin() {
 
 #[test]
 #[ignore = "slow"]
-fn a_witness_that_a_restore_has_left_out_is_told_how_to_return() {
+fn a_witness_that_a_restore_has_left_out_rejoins() {
     let site = Site::new();
     let start =
         |node| site.start(node, &[("RAFT_WITNESS", if node == 2 { "true" } else { "false" })]);
@@ -392,7 +394,29 @@ fn a_witness_that_a_restore_has_left_out_is_told_how_to_return() {
     site.ok(0, "restore monday.raft --cluster --without c --yes");
     let mut c = start(2);
     logs(&mut c, "has superseded this one");
-    failed(&site.run(0, &["takeover", "--rejoin", "--yes"]), 1, "node c is a witness");
+    assert!(site.ok(0, "takeover --rejoin --yes").ends_with("done: a, b, c vote\n"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_first_sites_witness_waits_until_that_site_votes_again() {
+    let site = Site { listed: 4, ..Site::new() };
+    let start = |node: usize| {
+        let [witness, standby] = [2, 3].map(|it| (it == node).to_string());
+        site.start(node, &[("RAFT_WITNESS", &witness), ("RAFT_STANDBY", &standby)])
+    };
+    let (first, _d) = ([0, 1, 2].map(start), start(3));
+    site.awaits(0, &["member", "list"], |list| list.contains("stands by"));
+    site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
+    site.await_key(3);
+    drop(first);
+    site.awaits(3, &["takeover", "--force", "--yes"], |_| true);
+    let mut first = [0, 1, 2].map(start);
+    first.iter_mut().for_each(|node| logs(node, "has superseded this one"));
+    let rejoined = site.ok(3, "takeover --rejoin --yes");
+    assert!(rejoined.contains("done: d votes; the witness c joins once"), "{rejoined}");
+    site.awaits(3, &["takeover", "--to", "a", "--yes"], |_| true);
+    site.awaits(0, &["status"], |status| status.contains("survives 1 more failure"));
 }
 
 #[test]

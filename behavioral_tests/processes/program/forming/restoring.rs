@@ -1,4 +1,4 @@
-//! A restore in place, and the import of selected keys, as `docs/restoring.md` promises.
+//! A restore in place, and the import of selected keys, as `docs/disasters.md` promises.
 
 use std::collections::BTreeSet;
 use std::fs;

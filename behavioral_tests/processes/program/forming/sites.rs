@@ -1,6 +1,6 @@
 //! Two sites, as `docs/sites.md` promises: the voters a and b, and the standbys c, d and e.
 
-mod bystanders;
+mod copies;
 mod credentials;
 mod failures;
 mod restores;
@@ -113,6 +113,25 @@ fn the_sites_trade_places_and_clients_stay_at_their_own() {
 
 #[test]
 #[ignore = "slow"]
+fn a_new_host_with_the_second_sites_settings_votes_while_that_site_does() {
+    for (standby, takeover, role) in
+        [("true", "--force", "votes"), ("false", "--to b", "stands by")]
+    {
+        let site = Site { listed: 2, ..Site::new() };
+        let mut nodes = vec![site.start(1, &[("RAFT_STANDBY", "true")]), site.start(0, &[])];
+        site.awaits(0, &["member", "list"], |list| list.contains("stands by"));
+        nodes.truncate(if takeover == "--force" { 1 } else { 2 });
+        let words = Vec::from_iter(["takeover", "--yes"].into_iter().chain(takeover.split(' ')));
+        site.awaits(1, &words, |_| true);
+        let list = site.members(4).replace(&format!("c={},", site.address(2)), "");
+        let _new = site.start(3, &[("RAFT_CLUSTER_MEMBERS", &list), ("RAFT_STANDBY", standby)]);
+        let has_role = |row: &str| row.split_whitespace().next() == Some("d") && row.contains(role);
+        site.awaits(1, &["member", "list"], |list| list.lines().any(has_role));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_first_site_stops_for_its_successor_and_becomes_its_standby() {
     let (site, mut nodes, first_cluster) = Site::two();
     let page = Page::start(&mut site.raft(2, &["web"]));
@@ -142,6 +161,8 @@ fn the_first_site_stops_for_its_successor_and_becomes_its_standby() {
     site.await_key(2);
     let rejoined = site.ok(0, "takeover --rejoin --yes");
     assert!(rejoined.ends_with("done: c, d, e vote\n"), "{rejoined}");
+    let gives_up = format!("node a gives up the data of cluster {first_cluster} for that of");
+    assert!(rejoined.contains(&gives_up) && rejoined.contains("kept: node "), "{rejoined}");
     assert!(site.data(0).join("aside-1/superblock").exists());
     site.awaits(0, &["takeover", "--yes"], |done| done.ends_with("a, b vote\n"));
     assert_eq!(site.ok(0, "cli get later"), "yes\n");
@@ -186,13 +207,8 @@ fn the_old_cluster_can_be_kept_whether_or_not_it_has_seen_its_successor() {
         (2..5).for_each(|node| fs::remove_dir_all(site.data(node)).expect("a directory"));
 
         let _first_site = start_first_site();
-        if has_seen {
-            (0..2).for_each(|node| site.await_own_status(node, "has superseded this one"));
-            site.ok(0, "takeover --resume --yes");
-        } else {
-            site.await_key(0);
-            failed(&site.run(0, &["takeover", "--resume", "--yes"]), 1, "there is none to abandon");
-        }
+        (0..2).for_each(|node| site.await_own_status(node, "cluster"));
+        site.awaits(0, &["takeover", "--resume", "--yes"], |it| it.contains("is chosen to serve"));
         site.awaits(0, &["cli", "set", "later", "yes"], |_| true);
         let _second_site = [2, 3, 4].map(|node| site.start_at_its_site(node));
         for node in 2..5 {
@@ -265,6 +281,7 @@ fn only_a_restore_with_the_flag_supersedes_and_a_person_can_undo_that() {
         site.ok(2, line);
         site.start(2, &[("RAFT_CLUSTER_MEMBERS", &alone)])
     };
+    site.empty(2);
     let mut plain = restored("restore good");
     logs(&mut plain, "another cluster counts this address");
     assert!(!site.ok(2, "cli raft.status").contains("superseded"));

@@ -27,6 +27,8 @@ impl Deployment<'_> {
             self.lose_majority(survivor)?;
         } else if self.chance(0.3) && self.uses_list() {
             self.wipe(&self.members())?;
+            // Empty nodes know no cluster that they could stop, so the lost site leaves the list.
+            self.retire(&self.lost_hosts())?;
             loses_all = true;
         }
         let lost_archiver = self.archiver.take_if(|_| loses_all).map(|archiver| archiver.host);
@@ -41,8 +43,9 @@ impl Deployment<'_> {
         }
         self.await_new_cluster()?;
         self.check_printed_voters(&outcome)?;
-        if !keeps_roles || loses_all {
-            // The cluster that knew the site of these hosts may be forgotten.
+        if !keeps_roles {
+            // The cluster that knew the site of these hosts may be forgotten, but they must stop.
+            self.check_lost_hosts_stop()?;
             self.retire(&self.lost_hosts())?;
         }
         if !loses_all {

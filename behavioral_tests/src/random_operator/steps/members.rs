@@ -54,6 +54,7 @@ impl Deployment<'_> {
 
     /// Sets up a new host, and starts its node.
     fn start_new_host(&mut self, role: Role) -> Result<HostId> {
+        self.align_standby_settings()?;
         let host = self.new_host(role, None)?;
         if self.uses_init() {
             let (created, member) = (self.new_path("joining"), self.any_host()?);

@@ -89,6 +89,7 @@ const KINDS: &[Kind] = kinds! {
     "restore", 9, if is_upgraded => restore_in_place;
     "restore-elsewhere", 3, if is_upgraded => restore_on_new_hosts;
     "supersede", 2, if is_upgraded && uses_list => supersede_from_new_hosts;
+    "copy", 3, if is_upgraded && uses_list => copy_to_staging;
     "recover", 3, if is_upgraded => recover;
     "restore-cluster", 5, if is_upgraded => restore_cluster;
     "recover-cluster", 4, if is_upgraded => recover_cluster;

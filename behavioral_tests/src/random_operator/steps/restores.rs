@@ -1,4 +1,4 @@
-//! The restores and the recovery of docs/restoring.md, which go from host to host.
+//! The restores and the recovery of docs/disasters.md, which go from host to host.
 
 use anyhow::{Result, anyhow, ensure};
 use rand::seq::IndexedRandom;
@@ -37,11 +37,15 @@ impl Deployment<'_> {
     pub(super) fn restore_in_place(&mut self) -> Result<()> {
         let backup = self.choose_backup()?;
         let mut lost_archiver = None;
+        let supersedes = self.chance(0.3) && self.uses_list() && backup.cluster == self.cluster;
         if self.chance(0.2) {
             self.wipe(&self.members())?;
+            if !supersedes {
+                // This is a copy, which stops nobody.
+                self.retire(&self.lost_hosts())?;
+            }
             lost_archiver = self.archiver.take().map(|archiver| archiver.host);
         }
-        let supersedes = self.chance(0.3) && self.uses_list() && backup.cluster == self.cluster;
         self.restore(&backup, supersedes)?;
         let Some(host) = lost_archiver else { return Ok(()) };
         if backup.source == self.place() {
@@ -81,12 +85,24 @@ impl Deployment<'_> {
         self.resume_from(backup)
     }
 
-    /// A restore with `--supersede` on new hosts, which must stop the old ones.
+    /// A restore with `--supersede` on new hosts, which must stop the old ones, and a lost site that
+    /// returns afterwards. The backup may be of an earlier cluster.
     pub(super) fn supersede_from_new_hosts(&mut self) -> Result<()> {
-        let host = self.any_host()?;
-        let backup = self.back_up_on(host)?;
+        let (host, earlier) = (self.any_host()?, self.backups.choose(&mut self.random).cloned());
+        let mut backup = self.back_up_on(host)?;
         self.application.stop();
-        let old = self.replace_all_hosts()?;
+        let (lost, old) = (self.lost_hosts(), self.replace_all_hosts()?);
+        if let Some(mut earlier) = earlier {
+            let addresses = Vec::from_iter(old.iter().map(|host| self.address(*host)));
+            earlier.source += &format!(" --old-members {}", addresses.join(","));
+            self.write_all_settings()?;
+            let host = self.members_where(Host::has_data)[0];
+            let outcome =
+                self.run(host, &format!("restore {} --supersede --with-users", earlier.source))?;
+            if outcome.is_success() {
+                backup = earlier;
+            }
+        }
         let printed = self.restore_each_host(&backup, true)?;
         self.await_new_cluster()?;
         self.wait_for("the old cluster serves beside the one that supersedes it", |this| {
@@ -94,9 +110,57 @@ impl Deployment<'_> {
                 old.iter().find(|host| this[**host].is_up() && this.accepts_writes(**host));
             serving.map_or(Ok(()), |host| Err(anyhow!("at {}", this.address(*host))))
         })?;
+        self.start_superseded(lost.clone())?;
         self.finish_restore(&backup, &printed)?;
         self.await_writes("the restored cluster refuses writes")?;
-        self.kill(&old)
+        self.kill(&[old, lost].concat())
+    }
+
+    /// Starts the hosts of a lost site after a second procedure, and switches them off again.
+    pub(super) fn check_lost_hosts_stop(&mut self) -> Result<()> {
+        let lost = self.lost_hosts();
+        self.start_superseded(lost.clone())?;
+        self.kill(&lost)
+    }
+
+    /// Restores a staging copy with production's settings, on a host that lists only itself. If the ID
+    /// is pinned, that may be a former member which production still calls.
+    pub(super) fn copy_to_staging(&mut self) -> Result<()> {
+        let backup = self.any_host().and_then(|host| self.back_up_on(host))?;
+        let mut called =
+            Vec::from_iter(self.members().into_iter().flat_map(|it| self[it].list_in_use.clone()));
+        called.retain(|it| self.shape.is_pinned && self[*it].standing == Standing::Retired);
+        let host = match called.first() {
+            Some(former) => self.wipe(&[*former]).map(|()| *former)?,
+            None => self.new_host(Role::Voter, None)?,
+        };
+        let (listed, pinned_id) = (self.hosts_where(|it| it.is_listed), self.id_to_pin());
+        listed.iter().for_each(|it| self[*it].is_listed = false);
+        let own = &mut self[host];
+        (own.standing, own.role, own.pinned_id) = (Standing::Staging, Role::Voter, pinned_id);
+        (own.is_listed, own.standby_setting) = (true, false);
+        self.write_settings(host)?;
+        listed.iter().for_each(|it| self[*it].is_listed = true);
+        self[host].is_listed = false;
+
+        let is_by_host = self.chance(0.5);
+        if !is_by_host {
+            self.start(host)?;
+        }
+        let flags = if is_by_host { "" } else { " --cluster --yes" };
+        let outcome = self.run_restore(host, &backup, &mut backup.source.clone(), flags)?;
+        ensure!(outcome.text.contains("both will serve"), outcome.error("does not call it a copy"));
+        if is_by_host {
+            self.start(host)?;
+        }
+        self.wait_for("the copy does not serve", |this| {
+            ensure!(this.accepts_writes(host), "at {}", this.address(host));
+            Ok(())
+        })?;
+        self.slow_down();
+        self.pause();
+        self.await_writes("a copy has stopped production")?;
+        self.retire(&[host])
     }
 
     /// Sets up a new host for each member, with its name or a new one. Returns the old hosts, whose
@@ -240,6 +304,16 @@ impl Deployment<'_> {
             ensure!(has_users, outcome.error("finds changes to users that never existed"));
             *source += " --with-users";
             outcome = self.persist(host, &format!("restore {source}{options}"))?;
+        }
+        if outcome.text.contains("this cluster has missed") {
+            *source += " --keys *";
+            outcome = self.persist_with_advice(host, &format!("restore {source}{options}"))?;
+        }
+        // The directory of a node that was down may name members that have left or moved since.
+        if outcome.text.contains("cluster.members lacks") {
+            self.wipe(&[host])?;
+            self[host].has_lost_disk = false;
+            return self.run_restore(host, backup, source, options);
         }
         // A backup of the last release has no addresses, and an emptied host knows none.
         if outcome.text.contains("Name them with --old-members") {

@@ -22,6 +22,22 @@ impl Deployment<'_> {
         hosts.iter().for_each(|host| self[*host].role = role);
     }
 
+    /// Gives all hosts of a site the same `RAFT_STANDBY`. A restore of an old backup may have mixed them.
+    pub(super) fn align_standby_settings(&mut self) -> Result<()> {
+        let has = |setting| {
+            self.members_where(|it| it.role == Role::Voter && it.standby_setting == setting)
+        };
+        if has(true).is_empty() || has(false).is_empty() {
+            return Ok(());
+        }
+        self.repair_all()?;
+        self.members()
+            .into_iter()
+            .for_each(|host| self[host].standby_setting = !self[host].votes());
+        self.write_all_settings()?;
+        self.restart_in_turn(self.members(), None)
+    }
+
     /// "Planned takeover".
     pub(super) fn planned_takeover(&mut self) -> Result<()> {
         self.repair_all()?;
@@ -131,7 +147,7 @@ impl Deployment<'_> {
     }
 
     /// Starts hosts of a superseded cluster, none of which may serve.
-    fn start_superseded(&mut self, hosts: Vec<HostId>) -> Result<()> {
+    pub(super) fn start_superseded(&mut self, hosts: Vec<HostId>) -> Result<()> {
         self.start_in_any_order(hosts.clone())?;
         for host in hosts {
             self.wait_for("a node of the old cluster does not find its successor", |this| {
@@ -202,23 +218,24 @@ impl Deployment<'_> {
         self.force(Vec::new())?;
         self.resume_with(&old.clone().at_least(confirmed))?;
         self.await_writes("the new cluster refuses writes")?;
-        let has_met_successor = self.chance(0.6);
-        if has_met_successor {
+        if self.chance(0.6) {
             self.start_superseded(first.clone())?;
         }
         self.application.stop();
 
-        self.wipe(&second)?;
+        self.kill(&second)?;
         self.set_role(&second, Role::Standby);
         self.set_role(&first, Role::Voter);
         first.iter().for_each(|host| self[*host].standing = Standing::Member);
         self.cluster = old_id;
         self.start_in_any_order(first.clone())?;
-        if has_met_successor {
-            let (host, line) = (self.choose(first.clone())?, "takeover --resume --yes");
-            let outcome = self.insist(host, line)?;
-            self.check_printed_voters(&outcome)?;
+        let host = self.choose(first.clone())?;
+        let outcome = self.insist(host, "takeover --resume --yes")?;
+        self.check_printed_voters(&outcome)?;
+        if self.chance(0.5) {
+            self.start_superseded(second.clone())?;
         }
+        self.wipe(&second)?;
         let acknowledged = old.acknowledged();
         self.resume_with(&old.at_least(acknowledged))?;
         self.start_in_any_order(second)

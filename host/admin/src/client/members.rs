@@ -89,6 +89,17 @@ fn kind_at_site(leader: &ClusterStatus, name: &str) -> Option<NodeKind> {
     Some(if votes { NodeKind::Data } else { NodeKind::Standby })
 }
 
+/// Returns the role of a new host. `node.standby` says at which site it is, so it has the opposite
+/// meaning while the standbys' site votes.
+fn kind_by_setting(leader: &ClusterStatus, configured: NodeKind, replaces: bool) -> NodeKind {
+    let are_swapped = report::of(leader).is_some_and(|it| it.takeover.is_at_standby_site);
+    match configured {
+        NodeKind::Standby if are_swapped => NodeKind::Data,
+        NodeKind::Data if are_swapped && !replaces => NodeKind::Standby,
+        kind => kind,
+    }
+}
+
 /// A node that is to be added.
 pub struct Newcomer {
     /// Where it has answered.
@@ -157,7 +168,7 @@ impl Plan {
         }
         let configured = NodeKind::of_reported_role(role.as_deref().unwrap_or_default());
         let kind = kind_at_site(status, name).filter(|_| configured.holds_data() && old.is_none());
-        let kind = kind.unwrap_or(configured);
+        let kind = kind.unwrap_or_else(|| kind_by_setting(status, configured, old.is_some()));
         if kind == NodeKind::Standby && old.is_some() {
             let text = format!("node {name} is a standby, which cannot replace a member");
             return Err(Failure::new(exit::FAILED, text));

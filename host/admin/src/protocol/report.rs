@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Sites, Term};
+use messages::{
+    Boot, ClusterId, Contact, Level, LogIndex, MemberRoles, NodeId, NodeKind, Sites, Term,
+};
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
 use servers::group::health::member_health::SelfCheck;
@@ -11,10 +13,11 @@ use servers::group::integrity::local_state::Integrity;
 use servers::lifecycle::takeover::Summary;
 use servers::lifecycle::{PeerReport, Report};
 use states::Micros;
+use succession::{Lineage, Stop, TakeoverState};
 
 use crate::protocol::standby;
 use crate::protocol::status::{ClusterStatus, MemberStatus, Name, Names};
-use crate::protocol::takeover::recorded::{Id, IdPair, ids};
+use crate::protocol::takeover::recorded::{Id, Inherited, RecordedMandate, ids, predecessors};
 
 /// The kinds of the members, by name.
 pub type Kinds = BTreeMap<String, NodeKind>;
@@ -46,18 +49,38 @@ pub struct Lifecycle {
     takeover: Takeover,
 }
 
-/// A [`Summary`] and the sites, in JSON.
+/// A [`Summary`], the mandate and the sites, in JSON. Version 0.6.0 has no mandate, and goes by
+/// `stopped`, `successor` and `abandoned`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Takeover {
     tentative: bool,
+    mandate: Option<RecordedMandate>,
     stopped: bool,
     successor: Option<Id>,
     closed: bool,
     configured_standby: bool,
+    #[serde(default)]
+    standby_site: bool,
     abandoned: BTreeSet<Id>,
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    inherited: BTreeSet<IdPair>,
+    #[serde(default, skip_serializing)]
+    inherited: Inherited,
     sites: Sites,
+}
+
+impl Lifecycle {
+    fn lineage(&self, cluster: ClusterId) -> Lineage {
+        let Takeover { mandate, successor, abandoned, inherited, .. } = &self.takeover;
+        let predecessors = predecessors(&self.superseded, inherited);
+        if let Some(mandate) = *mandate {
+            return Lineage { cluster, mandate: mandate.into(), predecessors };
+        }
+        let state = TakeoverState {
+            stop: successor.map(|it| Stop { cluster, successor: Some(it.into()) }),
+            abandoned: abandoned.iter().map(|other| (cluster, (*other).into())).collect(),
+            ..TakeoverState::default()
+        };
+        state.lineage(cluster, &MemberRoles { superseded: predecessors, ..MemberRoles::default() })
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -93,7 +116,7 @@ pub fn application(json: &[u8]) -> Option<String> {
 pub fn write(
     named: ClusterStatus,
     (status, check): (&Status, &SelfCheck),
-    (summary, sites): (Summary, Sites),
+    (summary, lineage, sites): (Summary, Lineage, Sites),
     needed_capacity: u64,
 ) -> String {
     let hex = |number: u64| format!("{number:016x}");
@@ -111,15 +134,17 @@ pub fn write(
         needed_capacity,
         voters: status.membership.voters.iter().map(|node| hex(node.0)).collect(),
         witnesses: check.roles.witnesses.iter().map(|node| hex(node.0)).collect(),
-        superseded: ids(&check.roles.superseded),
+        superseded: ids(&lineage.predecessors),
         takeover: Takeover {
             tentative: summary.is_tentative,
-            stopped: summary.is_superseded,
-            successor: summary.successor.map(Id::from),
+            mandate: Some(lineage.mandate.into()),
+            stopped: lineage.successor().is_some(),
+            successor: lineage.successor().map(Id::from),
             closed: summary.is_closed,
             configured_standby: summary.is_configured_standby,
-            abandoned: ids(&summary.abandoned),
-            inherited: ids(&check.roles.inherited),
+            standby_site: summary.is_at_standby_site,
+            abandoned: ids(&(&lineage.predecessors - &check.roles.superseded)),
+            inherited: Inherited::new(),
             sites,
         },
     };
@@ -129,10 +154,10 @@ pub fn write(
 }
 
 /// Returns the report of a node for its own lifecycle.
-pub fn own(names: &Names, status: &Status, check: SelfCheck) -> Report {
+pub fn own(names: &Names, status: &Status, check: SelfCheck, state: &TakeoverState) -> Report {
     let contact = |Name { id, name, client, peer }| Contact { node: id, name, peer, client };
     let known = Vec::from_iter(names.members.iter().cloned().map(contact));
-    Report::new(names.cluster, status, check, &known)
+    Report::new(names.cluster, status, check, &known, state)
 }
 
 /// Reads a reply to `RAFT.STATUS`.
@@ -154,8 +179,9 @@ pub fn of(status: &ClusterStatus) -> Option<Report> {
     let own = rows.get(&node);
     let voters = lifecycle.voters.iter().map(|node| id(node).map(NodeId)).collect::<Option<_>>()?;
     let emptied = lifecycle.emptied_ago_ms.iter();
+    let (cluster, takeover) = (ClusterId(id(&status.cluster)?), &lifecycle.takeover);
     Some(Report {
-        cluster: ClusterId(id(&status.cluster)?),
+        cluster,
         node,
         term: Term(status.term),
         leader: status.leader.as_deref().and_then(named),
@@ -171,17 +197,15 @@ pub fn of(status: &ClusterStatus) -> Option<Report> {
         witnesses: nodes(&|row| lifecycle.witnesses.contains(&row.id)),
         standbys: nodes(&|row| status.standby_lag_ms.contains_key(&row.name)),
         heirs: BTreeSet::new(),
-        superseded: ids(&lifecycle.superseded),
-        inherited: ids(&lifecycle.takeover.inherited),
+        lineage: lifecycle.lineage(cluster),
         takeover: Summary {
-            is_tentative: lifecycle.takeover.tentative,
-            is_superseded: lifecycle.takeover.stopped,
-            successor: lifecycle.takeover.successor.map(ClusterId::from),
-            is_closed: lifecycle.takeover.closed,
-            is_configured_standby: lifecycle.takeover.configured_standby,
-            abandoned: ids(&lifecycle.takeover.abandoned),
+            // Version 0.6.0 does not name a rival for which it has stopped.
+            is_tentative: takeover.tentative || (takeover.stopped && takeover.successor.is_none()),
+            is_closed: takeover.closed,
+            is_configured_standby: takeover.configured_standby,
+            is_at_standby_site: takeover.standby_site,
         },
-        sites: lifecycle.takeover.sites.clone(),
+        sites: takeover.sites.clone(),
         members_version: status.members_version.unwrap_or(0),
         is_changing: status.changing,
         healthy: nodes(&|row| row.replicates == Some(true)),

@@ -1,5 +1,5 @@
 //! The arguments of `RAFT.TAKEOVER`, and its reply: the state of one node in a
-//! [forced takeover](servers::lifecycle::takeover).
+//! [forced takeover](succession).
 
 pub mod arguments;
 mod empty;
@@ -8,15 +8,15 @@ pub mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, NodeId, NodeKind, Sites};
+use messages::{ClusterId, Contact, MemberRoles, NodeId, NodeKind, Sites};
 use serde::{Deserialize, Serialize};
-use servers::lifecycle::takeover::TakeoverState;
-use servers::lifecycle::takeover::command::{Host, Role};
 use states::WallTime;
+use succession::TakeoverState;
+use succession::command::{Host, Role};
 
 pub use self::empty::EmptyState;
 pub use self::recorded::Recorded;
-use self::recorded::{Id, IdPair, ids, position};
+use self::recorded::{Id, Inherited, RecordedMandate, position, predecessors};
 use self::transfer::Uploads;
 use crate::protocol::report;
 use crate::protocol::status::{ClusterStatus, MemberStatus};
@@ -35,9 +35,10 @@ pub struct State {
     pub(crate) heirs: BTreeSet<String>,
     /// The clusters that its own has replaced.
     pub(crate) superseded: BTreeSet<Id>,
-    /// Those of them that it has only inherited, with their successors.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) inherited: BTreeSet<IdPair>,
+    #[serde(default, skip_serializing)]
+    pub(crate) inherited: Inherited,
+    /// The mandate in its log. Version 0.6.0 sends none.
+    pub(crate) mandate: Option<RecordedMandate>,
     /// The term and the index of its last entry.
     pub(crate) last: (u64, u64),
     /// The time of that entry, in microseconds since 1970.
@@ -85,9 +86,10 @@ impl State {
 
     /// Returns the addresses at which further nodes may answer.
     pub fn addresses(&self) -> Vec<String> {
-        let TakeoverState { succession, plan, .. } = self.takeover_state.clone().into();
+        let TakeoverState { succession, plan, old_hosts, .. } = self.takeover_state.clone().into();
         let planned = plan.into_iter().flat_map(|plan| plan.voters).map(|voter| voter.client);
-        let recorded = succession.into_iter().flat_map(|it| it.hosts).chain(planned);
+        let recorded =
+            succession.into_iter().flat_map(|it| it.hosts).chain(planned).chain(old_hosts);
         let neighbours = self.neighbours().map(|(_, address)| address.clone());
         neighbours.chain(recorded.filter(|address| !address.is_empty())).collect()
     }
@@ -118,6 +120,11 @@ impl State {
             ClusterId(report::id(&status.cluster)?),
             TakeoverState::from(self.takeover_state.clone()),
         );
+        let roles = MemberRoles {
+            superseded: predecessors(&self.superseded, &self.inherited),
+            mandate: self.mandate.map(Into::into).unwrap_or_default(),
+            ..MemberRoles::default()
+        };
         Some(Host {
             contact: Contact {
                 node: NodeId::default(),
@@ -132,8 +139,8 @@ impl State {
             cluster,
             sites: takeover_state.sites(cluster, &details.sites).clone(),
             uploads: details.uploads.as_ref().map(|uploads| uploads.states.clone()),
-            superseded: ids(&self.superseded),
-            inherited: ids(&self.inherited),
+            lineage: takeover_state.lineage(cluster, &roles),
+            lacks_mandates: self.mandate.is_none(),
             last: position(self.last),
             takeover_state,
             members: members.iter().map(|row| (row.name.clone(), role(row))).collect(),

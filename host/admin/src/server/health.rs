@@ -16,8 +16,11 @@ impl Admin {
         let status = self.mailbox.published().status();
         let mut situation =
             self.mailbox.published().situation().filter(|_| status.role == Role::Leader)?;
-        let of_lifecycle = (self.lifecycle_status.borrow().service == ServiceState::OtherCluster)
-            .then_some(Obstacle::OtherCluster);
+        let of_lifecycle = matches!(
+            self.lifecycle_status.borrow().service,
+            ServiceState::OtherCluster | ServiceState::Superseded
+        )
+        .then_some(Obstacle::OtherCluster);
         situation.evidence.obstacle = of_lifecycle.or(situation.evidence.obstacle).or(of_machine);
         let name = |node: NodeId| match self.settings.names.find(&status, node) {
             Some(member) => member.name,

@@ -58,6 +58,8 @@ pub struct AdminSettings {
     pub is_standalone: bool,
     /// The kind of member as which the node joins.
     pub kind: NodeKind,
+    /// The value of `node.standby`, which a takeover does not overrule.
+    pub is_at_standby_site: bool,
     /// Its driver, if it has one.
     pub takeover: Option<crate::server::takeover::Requests>,
     /// The node's protection.

@@ -105,7 +105,7 @@ impl Recorder {
     /// Returns the reply to `RAFT.RECORD`: a frame of this moment, and the items from a number on.
     pub fn read(&mut self, sight: &mut Sight, from: u64) -> String {
         self.add_steps(sight);
-        let superseded = sight.roles.superseded.iter().map(|id| format!("{:016x}", id.0));
+        let superseded = sight.roles.predecessors().into_iter().map(|id| format!("{:016x}", id.0));
         let head = json!({
             "cluster": sight.named.cluster,
             "superseded": Vec::from_iter(superseded),

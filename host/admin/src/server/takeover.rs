@@ -1,4 +1,4 @@
-//! Executes `RAFT.TAKEOVER`: the steps of a [forced takeover](servers::lifecycle::takeover) at one
+//! Executes `RAFT.TAKEOVER`: the steps of a [forced takeover](succession) at one
 //! node, which need no leader. Must never decide whether a step is allowed: the node's lifecycle does.
 
 use std::collections::BTreeSet;
@@ -8,17 +8,18 @@ use messages::{Level, NodeId, NodeKind, Sites};
 use servers::group::api::Status;
 use servers::group::health::member_health::SelfCheck;
 use servers::group::integrity::local_state::Integrity;
-use servers::lifecycle::takeover::{Request, Summary};
+use servers::lifecycle::takeover::Summary;
 use servers::lifecycle::{LifecycleSettings, ServiceState};
 use servers::os::clock;
 use servers::storage::Options;
+use succession::{Lineage, Request};
 use tokio::sync::{mpsc, oneshot};
 
 use super::node::Admin;
 use crate::protocol::resp::Reply;
 use crate::protocol::standby;
 use crate::protocol::status::ClusterStatus;
-use crate::protocol::takeover::recorded::{Id, ids, pair};
+use crate::protocol::takeover::recorded::{Id, Inherited, ids, pair};
 use crate::protocol::takeover::transfer::{Transfer, Uploads};
 use crate::protocol::takeover::{Details, State, arguments};
 
@@ -95,15 +96,22 @@ impl Admin {
     }
 
     /// Returns what this node tells others of takeovers, and the hosts at both sites.
-    pub(crate) fn takeover_summary(&self, status: &Status, check: &SelfCheck) -> (Summary, Sites) {
+    pub(crate) fn takeover_summary(
+        &self,
+        status: &Status,
+        check: &SelfCheck,
+    ) -> (Summary, Lineage, Sites) {
         let (lifecycle_status, cluster) =
             (self.lifecycle_status.borrow(), self.settings.names.cluster);
+        let takeover_state = &lifecycle_status.takeover_state;
         let summary = Summary {
+            is_tentative: !takeover_state.has_entries(cluster, status.last.index),
             is_closed: lifecycle_status.service != ServiceState::Open,
             is_configured_standby: self.settings.kind == NodeKind::Standby,
-            ..lifecycle_status.takeover_state.summary(cluster, status.last.index)
+            is_at_standby_site: self.settings.is_at_standby_site,
         };
-        (summary, lifecycle_status.takeover_state.sites(cluster, &check.roles.sites).clone())
+        let sites = takeover_state.sites(cluster, &check.roles.sites).clone();
+        (summary, takeover_state.lineage(cluster, &check.roles), sites)
     }
 
     fn state(&self, settings: LifecycleSettings, uploads: Option<Uploads>) -> State {
@@ -137,8 +145,9 @@ impl Admin {
         };
         State {
             heirs: heirs(status.id),
-            superseded: ids(&check.roles.superseded),
-            inherited: ids(&check.roles.inherited),
+            superseded: ids(&check.roles.predecessors()),
+            inherited: Inherited::new(),
+            mandate: Some(check.roles.mandate.into()),
             last: pair(status.last),
             written_us: check.last_written.0,
             intact: matches!(check.integrity, Integrity::Intact),

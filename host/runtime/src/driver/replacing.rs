@@ -10,14 +10,15 @@ use admin::protocol::takeover::{COMMAND, EmptyState, arguments};
 use admin::server::takeover::{Answer, Answering, Asked, Call};
 use console::exit::Failure;
 use messages::ClusterId;
-use servers::lifecycle::takeover::{Request, RequestTarget};
+use servers::lifecycle::takeover::RequestTarget;
 use servers::os::{clock, log};
 use servers::storage::{self, Disk, Identity};
+use succession::Request;
 
 use super::{Driver, Service};
 use crate::{takeover, uploads};
 
-/// Maximum time for which a successor waits until an old node has stored that it stops.
+/// Maximum time for which a node waits until another has stored a mandate.
 const YIELD_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<S: Service> Driver<S> {
@@ -78,7 +79,6 @@ impl<S: Service> Driver<S> {
         let state = EmptyState {
             name: settings.name.clone(),
             ticket: ticket.0,
-            pinned: settings.origin.pinned_cluster().map(|cluster| cluster.0),
             kind: settings.kind.name().to_owned(),
             peer: config.me().map(|own| own.peer.clone()).unwrap_or_default(),
             listed: config.members.iter().map(|it| (it.name.clone(), it.client.clone())).collect(),
@@ -160,9 +160,9 @@ impl<S: Service> Driver<S> {
         Ok(restore(&mut self.take_disk()?, identity)?)
     }
 
-    /// Tells a node of a superseded cluster to stop. The next round shows whether it has.
-    pub(super) fn supersede(&self, address: String, cluster: ClusterId, successor: ClusterId) {
-        let mut words = arguments::write(Request::Yield { cluster, successor });
+    /// Sends a request to a node of another cluster. The next round shows whether it has arrived.
+    pub(super) fn tell(&self, address: String, request: Request) {
+        let mut words = arguments::write(request);
         words.insert(0, COMMAND.to_owned());
         let (dialer, pool) = (self.settings.security.dialer.clone(), &self.settings.security.pool);
         drop(pool.run(move || drop(dialer.call(&address, YIELD_TIMEOUT, &words))));

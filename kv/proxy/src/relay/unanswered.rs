@@ -11,6 +11,9 @@ use store::scope::Scope;
 
 use super::{MAX_HELD_BYTES, Relay};
 
+/// Size of the unread output at which no further request that is not in doubt gets an error, in bytes.
+pub const MAX_ERROR_BYTES: usize = 64 << 10;
+
 /// Why no node answers the requests.
 #[derive(Clone, Copy, Debug)]
 pub enum Cause<'a> {
@@ -52,8 +55,15 @@ impl Relay {
     /// error that it does not know, and only the record can return a job that was popped. Returns the
     /// number of errors, and how many of them are `UNCERTAIN`. There must be no stay.
     pub fn give_up(&mut self, cause: Cause) -> (u64, u64) {
-        if self.is_pinned || self.kept() > self.restart() {
+        if self.is_pinned {
             return (0, 0);
+        }
+        if self.kept() > self.restart() {
+            // The requests were not kept, so only the first is known to exist.
+            let count = u64::from(self.in_doubt > self.answered);
+            (0..count).for_each(|_| self.reject(&error_text(Cause::Closing, true, false)));
+            self.is_pinned = true;
+            return (count, count);
         }
         let effects = self.possible_effects().take(2).count();
         let (mut modes, mut errors, mut counts) = (self.setup.modes, Vec::new(), (0, 0));
@@ -64,8 +74,9 @@ impl Relay {
             let may_wait = modes.transaction == Phase::Off
                 && !(matches!(cause, Cause::Forgotten(_)) && effects > 1)
                 && BlockingRequest::within(1, Scope::default(), request.clone()).is_some();
-            if may_wait || (end > self.answered && !is_uncertain && matches!(cause, Cause::Closing))
-            {
+            let is_full = self.to_client.len() + errors.len() >= MAX_ERROR_BYTES;
+            let is_enough = matches!(cause, Cause::Closing) || (is_full && end > self.in_doubt);
+            if may_wait || (end > self.answered && !is_uncertain && is_enough) {
                 break;
             }
             refuse(&mut modes, request);
@@ -81,7 +92,7 @@ impl Relay {
         if answered > self.answered {
             (self.answered, self.is_continued) = (answered, answered < self.lane.end);
             (self.setup.modes, self.setup.transaction_start) = (modes, None);
-            self.to_client.extend_from_slice(&errors);
+            self.to_client.push(&errors);
             self.forget_input_before(answered);
         }
         counts
@@ -89,7 +100,7 @@ impl Relay {
 
     /// Adds a node's refusal of the whole connection to the output.
     pub fn reject(&mut self, error: &str) {
-        self.to_client.extend_from_slice(format!("-{error}\r\n").as_bytes());
+        self.to_client.push(format!("-{error}\r\n").as_bytes());
     }
 }
 

@@ -11,7 +11,6 @@ mod setup;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
-use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -41,6 +40,8 @@ pub struct Stay {
     /// Whether the connection has state that cannot move, so that its writes are not recorded.
     is_pinned: bool,
     setup: Setup,
+    /// Whether the proxy has commands for the setup that this node was sent only as input.
+    is_setup_partial: bool,
     is_setup_unsent: bool,
     /// Set until the connection's state has been recreated.
     opening: Option<Open>,
@@ -57,6 +58,12 @@ impl Stay {
     /// Makes the connection close if its node fails before the next reply.
     pub fn pin(&mut self) {
         self.is_pinned = true;
+    }
+
+    /// Returns the memory of the state that a proxy has sent, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        let watched = self.setup.watched.iter().map(|(_, key, version)| key.len() + version.len());
+        self.setup.commands.len() + size_of_val(&self.setup.watched[..]) + watched.sum::<usize>()
     }
 
     /// Returns whether no unanswered request can have taken effect in an earlier stay.
@@ -147,17 +154,18 @@ impl<B: Backend> Connection<B> {
             self.write().await?;
         }
         self.expect_change(None);
-        let acknowledged = poll_fn(|cx| {
-            while is_behind(self) {
+        // While a slow client makes progress, its proxy sends empty frames.
+        while is_behind(self) {
+            let read = poll_fn(|cx| {
                 let (server, client) = (&*self.permit.server, &*self.client_session.client);
-                let read = self.input.poll_read(cx, &mut self.stream, (server, client), |_, _| {});
-                if ready!(read)? == 0 || self.input.unparsed_bytes() as u64 > WINDOW_BYTES {
-                    return Poll::Ready(Err(proxy_protocol::violation()));
-                }
+                self.input.poll_read(cx, &mut self.stream, (server, client), |_, _| {})
+            });
+            if timeout(stall, read).await?? == 0
+                || self.input.unparsed_bytes() as u64 > WINDOW_BYTES
+            {
+                return Err(proxy_protocol::violation());
             }
-            Poll::Ready(Ok(()))
-        });
-        timeout(stall, acknowledged).await??;
+        }
         Ok(clock() - began)
     }
 

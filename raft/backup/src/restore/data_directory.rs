@@ -3,17 +3,20 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use messages::{ClusterId, Item, Membership, Payload, Supersession};
+use config::Member;
+use messages::{ClusterId, Contact, Item, Payload};
 use runtime::takeover::read_marks;
 use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::restore_with;
 use servers::lifecycle::directory;
 use servers::machine::StateMachine;
-use servers::storage::{self, DirectoryDisk, Inspection, OpenError};
+use servers::os::clock;
+use servers::storage::{self, DirectoryDisk, Inspection, OpenError, Superblock};
 use store::Store;
 use store::snapshot_scan::SnapshotScan;
 use store::users::Users;
 use store::users::mirror::UserMirror;
+use succession::{Claim, Lineage, RestoreFacts};
 
 /// Returns whether a directory contains any of a node's files.
 pub fn is_data_directory(path: &Path) -> bool {
@@ -46,35 +49,57 @@ pub fn users(path: &Path) -> Option<(ClusterId, Users)> {
     Some((cluster, Users::clone(&mirror.users())))
 }
 
-/// Returns the superseded clusters that a restore inherits from the directory which it replaces.
-pub fn supersessions(path: &Path) -> BTreeSet<Supersession> {
-    let Ok(disk) = DirectoryDisk::open_read_only(path) else { return BTreeSet::new() };
-    directory::supersessions(&disk, &read_marks(path).map(|it| it.0).unwrap_or_default())
+/// What the directory of a stopped node says about the cluster that a restore replaces.
+pub struct OldData {
+    /// The directory's lineage.
+    pub lineage: Lineage,
+    /// The other members that the restored cluster's list lacks, or has at another address.
+    pub omitted: Vec<Contact>,
 }
 
-/// Returns the client addresses that a stopped node has recorded, as far as its files can be read:
-/// those of its members, and those from a takeover or a restore.
-pub fn addresses(path: &Path) -> BTreeSet<String> {
-    let state = read_marks(path).map(|it| it.0).unwrap_or_default();
-    let mut all = state.old_hosts;
-    all.extend(state.succession.into_iter().flat_map(|it| it.hosts));
-    if let Ok(disk) = DirectoryDisk::open_read_only(path)
-        && let Ok(found) = storage::inspect(&disk)
-    {
-        let of = |members: &Membership| {
-            Vec::from_iter(members.contacts.iter().map(|member| member.client.clone()))
+impl OldData {
+    /// Reads a directory as far as its files allow, unless it has none. With an empty list of members,
+    /// none counts as omitted.
+    pub fn read(path: &Path, listed: &[Member]) -> Option<OldData> {
+        let disk = DirectoryDisk::of_running_node(path);
+        let state = read_marks(path).map(|it| it.0).unwrap_or_default();
+        let lineage = directory::lineage(&disk, storage::cluster_of(&disk)?, &state);
+        let identity = Superblock::read(&disk).ok().map(|superblock| superblock.identity);
+        let first = identity.iter().flat_map(|identity| identity.members.clone());
+        let first =
+            Vec::from_iter(first.map(|(node, name)| Contact { node, name, ..Contact::default() }));
+        let found = storage::inspect(&disk).ok();
+        let logged = found.as_ref().and_then(|found| {
+            found.logged_members().or(found.snapshot.as_ref().map(|meta| &*meta.membership))
+        });
+        let members = logged.filter(|it| it.version > 0).map_or(first.clone(), |members| {
+            let contact = |node| members.contact(node).or(first.iter().find(|it| it.node == node));
+            members.all().filter_map(contact).cloned().collect()
+        });
+        let is_listed = |member: &Contact| {
+            let is_there = |it: &Member| member.client.is_empty() || it.client == member.client;
+            identity.as_ref().is_some_and(|own| own.node == member.node)
+                || listed.iter().any(|it| it.name == member.name && is_there(it))
         };
-        let mut newest = found.snapshot.as_ref().map(|meta| of(&meta.membership));
-        drop(found.visit::<OpenError>(&disk, |entry, _| {
-            if let Payload::Members(members) = &entry.payload {
-                newest = Some(of(members));
-            }
-            Ok(())
-        }));
-        all.extend(newest.into_iter().flatten());
+        let omitted = members.into_iter().filter(|it| !listed.is_empty() && !is_listed(it));
+        Some(OldData { lineage, omitted: omitted.collect() })
     }
-    all.retain(|address| !address.is_empty());
-    all
+
+    /// Returns the claim of a host that restores over this data, if it has any. `superseded` is the
+    /// cluster that `--supersede` is to stop.
+    ///
+    /// # Errors
+    /// See [`Claim::of_restore`].
+    pub fn claim(old: Option<&OldData>, superseded: Option<&Lineage>) -> Result<Claim, String> {
+        let omitted = old.iter().flat_map(|old| &old.omitted).map(|it| it.name.clone());
+        Claim::of_restore(RestoreFacts {
+            directories: old.map(|old| std::slice::from_ref(&old.lineage)).unwrap_or_default(),
+            omitted: &BTreeSet::from_iter(omitted),
+            names_omitted: false,
+            superseded,
+            clock: clock::wall().0,
+        })
+    }
 }
 
 /// Returns the reason not to trust the data in a directory, if there is one.

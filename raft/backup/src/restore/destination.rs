@@ -17,6 +17,7 @@ use messages::{ClusterId, SnapshotMeta};
 use servers::lifecycle::creation::Origin;
 use servers::machine::Chunks;
 use servers::storage::backup;
+use succession::{Claim, Lineage};
 
 use super::state::now;
 use crate::formats::content::Content;
@@ -68,11 +69,36 @@ pub fn create_cluster(
     Ok(cluster)
 }
 
-/// Writes a backup for a node, and returns its size. With `supersedes`, it lists its own cluster as
-/// superseded. No other backup does that, so it encodes `--supersede` in a staged restore.
-pub(crate) fn write(content: &mut Content, file: &File, supersedes: bool) -> io::Result<u64> {
+/// What a staged restore is to replace. The staged backup has it in the place of the source's lineage.
+#[derive(Clone, Debug, Default)]
+pub struct Staged {
+    /// What this host claims for the restored cluster.
+    pub claim: Claim,
+    /// Whether the operator has passed `--supersede`.
+    pub supersedes: bool,
+}
+
+impl Staged {
+    /// Stands for the restored cluster's id, which is not known yet, and marks `--supersede`.
+    const SUPERSEDING: ClusterId = ClusterId(1);
+
+    pub(crate) fn of(Content { meta, cluster, .. }: &Content) -> Staged {
+        let has_claim = meta.roles.mandate.epoch > 0;
+        // Version 0.6.0 has marked the flag by listing the source's own cluster as superseded.
+        let was_marked = !has_claim && meta.roles.superseded.contains(cluster);
+        let claim = Claim::of_lineage(&Lineage::of_state(ClusterId::default(), &meta.roles));
+        let supersedes = was_marked || meta.roles.mandate.cluster == Staged::SUPERSEDING;
+        Staged { claim: if has_claim || was_marked { claim } else { Claim::default() }, supersedes }
+    }
+}
+
+/// Writes a backup for a node, and returns its size.
+pub(crate) fn write(content: &mut Content, file: &File, staged: &Staged) -> io::Result<u64> {
     let (chunks, mut meta) = (content.chunks(), content.meta.clone());
-    Arc::make_mut(&mut meta.roles).superseded.extend(supersedes.then_some(content.cluster));
+    let roles = Arc::make_mut(&mut meta.roles);
+    let mark = if staged.supersedes { Staged::SUPERSEDING } else { ClusterId::default() };
+    roles.mandate = staged.claim.mandate(mark);
+    (roles.superseded, roles.inherited) = (staged.claim.predecessors.clone(), Default::default());
     write_chunks(file, content.cluster, &meta, chunks)
 }
 

@@ -16,16 +16,18 @@ use std::path::Path;
 use anyhow::Context;
 use config::Config;
 use console::exit::{self, Failure};
-use messages::{ClusterId, Level, NodeKind};
+use messages::{ClusterId, Level, MemberRoles, NodeKind};
 use runtime::{Restore, takeover};
 use servers::group::api::Trouble;
 use servers::lifecycle::bootstrap::{self, Bootstrapper};
-use servers::lifecycle::takeover::command::check_memory;
-use servers::lifecycle::takeover::{Plan, TakeoverState};
 use servers::lifecycle::{CreateParameters, creation, directory, offline_replay};
 use servers::storage::{self, DirectoryDisk, Disk, Identity, Options, Superblock, WalError};
 use store::Store;
+use succession::command::check_memory;
+use succession::{Plan, TakeoverState};
 
+use super::data_directory::OldData;
+use super::destination::Staged;
 use super::upload;
 use crate::formats::content::{CheckedBackup, Content, KeyLocation};
 
@@ -52,9 +54,7 @@ impl PendingRestore {
     pub fn resume(config: &mut Config, capacity: u64) -> anyhow::Result<Option<PendingRestore>> {
         let data = &config.data;
         let found = match [PENDING, UNDER_WAY].into_iter().find(|name| data.join(name).exists()) {
-            Some(name) => {
-                PendingRestore::open(data, name, config.kind(), config.pinned(), capacity)?
-            }
+            Some(name) => PendingRestore::open(config, name, capacity)?,
             None => None,
         };
         if found.is_some() {
@@ -65,13 +65,8 @@ impl PendingRestore {
         Ok(found)
     }
 
-    fn open(
-        data: &Path,
-        name: &str,
-        kind: NodeKind,
-        pinned: Option<ClusterId>,
-        capacity: u64,
-    ) -> anyhow::Result<Option<PendingRestore>> {
+    fn open(config: &Config, name: &str, capacity: u64) -> anyhow::Result<Option<PendingRestore>> {
+        let (data, kind, pinned) = (&config.data, config.kind(), config.pinned());
         let (mut disk, path) = (DirectoryDisk::open(data)?, data.join(name));
         let shown = path.display().to_string();
         let failed = || format!("cannot restore {shown}");
@@ -107,10 +102,13 @@ impl PendingRestore {
         })?;
         let under_way = data.join(UNDER_WAY);
         if name == PENDING {
-            // Stored before the old files move, since it is read from them.
-            let mut earlier = takeover::read_marks(data).map(|it| it.0).unwrap_or_default();
-            earlier.inherited = directory::supersessions(&disk, &earlier);
-            takeover::write_marks(data, earlier.clone())?;
+            let supersedes = content.as_ref().is_none_or(|it| Staged::of(it).supersedes);
+            // The command has checked this too, but may not have known the node's list.
+            let old = OldData::read(data, &config.members).filter(|_| !supersedes);
+            OldData::claim(old.as_ref(), None).map_err(|why| {
+                let text = format!("{why}. Run `raft restore` again, or delete {shown} to cancel");
+                Failure::new(exit::CONFIGURATION, text)
+            })?;
             if storage::is_half_quarantined(data) || names.iter().any(|name| storage::is_ours(name))
             {
                 bootstrap::remove_ticket(&mut disk)?;
@@ -120,16 +118,12 @@ impl PendingRestore {
                     quarantined.display()
                 );
             }
-            let superseding = content.iter().filter(|content| supersedes_source(content));
+            let superseding = content.iter().filter(|_| supersedes);
             let old = superseding.flat_map(|content| &content.meta.membership.contacts);
-            let TakeoverState { mut old_hosts, mut inherited, .. } = earlier;
+            let mut old_hosts =
+                takeover::read_marks(data).map(|it| it.0.old_hosts).unwrap_or_default();
             old_hosts.extend(old.map(|it| it.client.clone()).filter(|it| !it.is_empty()));
-            if let Some(Content { meta, cluster, .. }) = &content {
-                inherited.extend(
-                    meta.roles.supersessions(*cluster).iter().filter(|it| it.old != *cluster),
-                );
-            }
-            let kept = TakeoverState { old_hosts, inherited, ..TakeoverState::default() };
+            let kept = TakeoverState { old_hosts, ..TakeoverState::default() };
             takeover::write_marks(data, kept)?;
             let renamed = fs::rename(&path, &under_way);
             renamed.and_then(|()| storage::sync_directory(data)).with_context(failed)?;
@@ -146,23 +140,21 @@ impl PendingRestore {
             "Every member needs the same `raft restore`. To join a running cluster instead, delete \
              {path} and restart this node"
         );
-        bootstrapper.restore_only(state.clone(), advice);
+        let claim = content.as_ref().map(|it| Staged::of(it).claim).unwrap_or_default();
+        bootstrapper.restore_only(state.clone(), claim, advice);
         content.iter().for_each(|content| bootstrapper.adopt_role(&content.meta));
         Box::new(move |disk, identity| {
             let failed = |error| WalError::new(path.clone(), "restore", error);
             note_successor(disk, pinned, identity.cluster).map_err(failed)?;
             match &mut content {
                 Some(content) => {
-                    // By now, the lifecycle has added what the other members inherit.
+                    // By now, the lifecycle has stored the latest claim of all members.
                     let stored = takeover::read_marks(&data);
                     let stored = stored.map_err(|it| failed(io::Error::other(it.to_string())))?;
-                    let mut inherited = stored.0.inherited;
-                    if supersedes_source(content) {
-                        inherited.retain(|it| !content.meta.roles.superseded.contains(&it.old));
-                    }
+                    let lineage = stored.0.lineage(identity.cluster, &MemberRoles::default());
                     detach_from_old_cluster(content, identity, false);
                     let (mut chunks, meta) = (content.chunks(), &content.meta);
-                    creation::create_restored(disk, identity, meta, &mut *chunks, inherited)?;
+                    creation::create_restored(disk, identity, meta, &mut *chunks, lineage)?;
                     admin::server::audit::restored(meta.position.index);
                 }
                 None => {
@@ -185,14 +177,9 @@ impl PendingRestore {
     }
 }
 
-/// Returns whether the content was staged with `--supersede`.
-fn supersedes_source(content: &Content) -> bool {
-    content.meta.roles.superseded.contains(&content.cluster)
-}
-
 /// Returns a text that is equal only for members which restore the same state in the same way.
 fn describe(content: &Content) -> String {
-    let flag = if supersedes_source(content) { " with --supersede" } else { "" };
+    let flag = if Staged::of(content).supersedes { " with --supersede" } else { "" };
     format!("{}{flag}", content.describe_fully())
 }
 

@@ -12,13 +12,13 @@ use config::local_node::NodeDirectory;
 use console::exit::{self, Failure};
 use console::text;
 use console::units::rounded_size;
-use messages::{ClusterId, NodeKind, SnapshotMeta};
+use messages::{NodeKind, SnapshotMeta};
 use rustix::fs::fstatvfs;
 use rustix::process::geteuid;
 use servers::lifecycle::restored_roles;
 use servers::storage::{self, DirectoryDisk, OpenError, Superblock};
 
-use super::destination;
+use super::destination::{self, Staged};
 use super::pending::PENDING;
 use crate::formats::content::Content;
 use crate::output::with_unchanged_note;
@@ -35,24 +35,20 @@ pub struct RestoreTarget {
     pub kind: NodeKind,
     /// The members listed in the node's settings, if any.
     pub members: Vec<Member>,
-    /// The cluster that its directory belongs to.
-    pub cluster: Option<ClusterId>,
 }
 
 impl RestoreTarget {
     /// Opens the target. Fails at once if the node is running, before the source has been read.
     pub fn stopped(settings: NodeDirectory) -> Result<RestoreTarget, Failure> {
         let NodeDirectory { data, mut kind, members, .. } = settings;
-        let mut cluster = None;
         if data.is_dir() {
             let disk = DirectoryDisk::open_read_only(&data).map_err(refusal)?;
             if let Ok(superblock) = Superblock::read(&disk) {
                 kind = if superblock.kind.holds_data() { kind } else { superblock.kind };
-                cluster = Some(superblock.identity.cluster);
             }
         }
         ownership::require_directory(&data)?;
-        Ok(RestoreTarget { data, kind, members, cluster })
+        Ok(RestoreTarget { data, kind, members })
     }
 
     /// Says who will vote once all listed hosts have restored this state.
@@ -85,11 +81,7 @@ impl RestoreTarget {
 
     /// Stages the content, replacing any that was staged earlier. A witness needs none, and gets an
     /// empty file. Returns the operator's next steps.
-    pub fn stage(
-        &self,
-        content: Option<&mut Content>,
-        supersedes: bool,
-    ) -> Result<String, Failure> {
+    pub fn stage(&self, content: Option<&mut Content>, staged: &Staged) -> Result<String, Failure> {
         let (data, owner) = (&self.data, self.owner());
         let archive = content.as_ref().and_then(|content| content.archive.clone());
         let lock = data.join(storage::LOCK);
@@ -106,7 +98,7 @@ impl RestoreTarget {
                 fchown(&file, Some(user), Some(group))?;
             }
             let size =
-                content.map_or(Ok(0), |content| destination::write(content, &file, supersedes))?;
+                content.map_or(Ok(0), |content| destination::write(content, &file, staged))?;
             file.sync_all()?;
             require_room(&file, size)?;
             fs::rename(&unfinished, &pending)

@@ -5,10 +5,10 @@ use std::fs::File;
 use std::path::Path;
 
 use console::exit::{self, Failure};
-use servers::lifecycle::takeover::command::HeldState;
-use servers::storage::identity::hash;
+use messages::hash_words;
+use succession::command::HeldState;
 
-use super::destination;
+use super::destination::{self, Staged};
 use crate::formats::content::{CheckedBackup, Content, KeyLocation};
 use crate::output::with_unchanged_note;
 use crate::storage::temporary::temporary;
@@ -17,7 +17,7 @@ use crate::storage::temporary::temporary;
 /// logic needs.
 pub fn prepare(mut content: Content) -> Result<(File, HeldState), Failure> {
     let file = temporary()?;
-    let size = destination::write(&mut content, &file, false).map_err(|error| {
+    let size = destination::write(&mut content, &file, &Staged::default()).map_err(|error| {
         let text = format!("cannot write the data to a file in $TMPDIR: {error}");
         with_unchanged_note(Failure::new(exit::STORAGE, text))
     })?;
@@ -30,8 +30,7 @@ pub fn prepare(mut content: Content) -> Result<(File, HeldState), Failure> {
         last: content.meta.position,
         sites: content.meta.roles.hosts_by_site(&content.meta.membership),
         read_at: None,
-        supersedes: content.meta.roles.superseded.clone(),
-        inherited: content.meta.roles.supersessions(content.cluster),
+        superseded: None,
         old_hosts: BTreeSet::new(),
     };
     Ok((file, source))
@@ -51,5 +50,5 @@ pub fn check(path: &Path) -> Result<u64, Failure> {
 }
 
 fn state_hash(content: &Content) -> u64 {
-    hash([content.describe_fully().as_str()].into_iter())
+    hash_words([content.describe_fully().as_str()].into_iter())
 }

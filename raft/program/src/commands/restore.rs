@@ -7,11 +7,11 @@ mod partial;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
 
 use backup::formats::content::{Content, KeyLocation};
 use backup::output::with_unchanged_note;
-use backup::restore::data_directory::{self, is_data_directory};
+use backup::restore::data_directory::{OldData, is_data_directory};
+use backup::restore::destination::Staged;
 use backup::restore::source::{self, DataSource, select, users_of};
 use backup::restore::state::State;
 use backup::restore::{destination, drill, once, staging};
@@ -22,12 +22,11 @@ use config::local_node::{LocalNode, NodeDirectory};
 use config::{Address, Transport};
 use console::exit::{self, Failure};
 use console::{logging, print, text};
-use messages::ClusterId;
 use runtime::memory_limit::Allowance;
-use servers::lifecycle::takeover::command::check_memory;
+use succession::command::check_memory;
 
 use super::init;
-use super::takeover::{self, Hosts, Restored, bystanders};
+use super::takeover::{self, Hosts, Restored};
 use crate::node::{hosting, listen, protection};
 use crate::options::{self, Change};
 
@@ -56,9 +55,8 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
             init::paths_and_members("restore", given, options.members.clone())?;
         let transport = options.transport.unwrap_or_default();
         let protection = protection::for_new_cluster(&options.protection, None, transport)?;
-        let (mut content, done) = read(open(&file)?, &options)?;
-        let roles = Arc::make_mut(&mut content.meta.roles);
-        roles.inherited = roles.supersessions(content.cluster);
+        let (content, done) = read(open(&file)?, &options)?;
+        let done = format!("{done}\nthis is a copy, so no cluster will stop");
         return create_cluster(content, &done, &directory, &members, transport, &protection);
     };
     refuse_protection("restore", &options.protection)?;
@@ -68,13 +66,13 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
             let source = open(file)?;
             partial::require_selection(&source, &options)?;
             let (content, done) = read(source, &options)?;
-            let notes = superseded_notes(&content, "continue");
-            print::line(format_args!("{}{notes}", done.replacen("restored", "read", 1)))?;
+            print::line(done.replacen("restored", "read", 1))?;
             partial::warning(&options, "the cluster").map(print::line).transpose()?;
             let old = old_cluster::find(&content, &options, listed.iter().cloned(), None)?;
-            let inherits = !options.supersede && !content.meta.roles.superseded.is_empty();
-            let recorded = inherits.then(|| recorded_hosts(&content, &options)).flatten();
-            Ok(Restored { content, has_wanted_users: options.asks_for_users(), old, recorded })
+            old.iter()
+                .flat_map(|old| &old.notes)
+                .try_for_each(|it| print::line(text::plain(it)))?;
+            Ok(Restored { content, has_wanted_users: options.asks_for_users(), old })
         });
     }
     if let Some(path) = &options.save {
@@ -91,7 +89,7 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         hosting::capacity(Allowance::new(settings.memory, &settings.name, &settings.members));
     let node = staging::RestoreTarget::stopped(settings)?;
     if !node.kind.holds_data() {
-        let next = node.stage(None, options.supersede)?;
+        let next = node.stage(None, &Staged::default())?;
         return Ok(print::line(format_args!("prepared the witness, which needs no data\n{next}"))?);
     }
     let has_data = is_data_directory(&data);
@@ -112,60 +110,30 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         .map_err(|why| with_unchanged_note(Failure::new(exit::FAILED, why)))?;
     let listed = BTreeSet::from_iter(node.members.iter().map(|member| member.client.clone()));
     let mut done = format!("{done}\n{}", node.describe_voters(&content.meta));
-    done += &superseded_notes(&content, "start this node");
-    if let Some(old) = old_cluster::find(&content, &options, listed.iter().cloned(), node.cluster)?
-    {
+    let old_data = OldData::read(&data, &node.members);
+    let old = old_cluster::find(&content, &options, listed.iter().cloned(), old_data.as_ref())?;
+    let claim = OldData::claim(old_data.as_ref(), old.as_ref().map(|old| &old.lineage))
+        .map_err(|why| with_unchanged_note(Failure::new(exit::FAILED, text::plain(&why))))?;
+    let replaced = BTreeSet::from_iter(old_data.map(|old| old.lineage.cluster));
+    let source = (content.cluster, claim.predecessors.contains(&content.cluster));
+    let proviso = match claim.epoch == 0 && listed.len() != 1 {
+        true => "unless another host restores over its old data, ",
+        false => "",
+    };
+    done += &format!("\n{proviso}{}", takeover::describe_effect(&replaced, source, old.is_some()));
+    if let Some(old) = old {
         old.record_in(&mut content);
         done.extend(old.notes.iter().map(|note| format!("\n{}", text::plain(note))));
     }
-    refuse_side_effects(&content, &options, (&data, node.cluster), &listed)?;
-    let next = node.stage(Some(&mut content), options.supersede)?;
+    if !options.asks_for_users() {
+        // A node that answers at two addresses is known by the first.
+        let others = &recorded_hosts(&content, &options).unwrap_or_default() - &listed;
+        let hosts = Hosts::at(&Vec::from_iter(listed.iter().cloned().chain(others)));
+        takeover::refuse_outdated_users(&content, &data, &listed, &hosts)?;
+    }
+    let next = node.stage(Some(&mut content), &Staged { claim, supersedes: options.supersede })?;
     std::mem::forget(content);
     Ok(print::line(format_args!("{done}\n{next}"))?)
-}
-
-/// Fails if a restore into the directory `data` of the cluster `own` would stop a bystander or undo
-/// changes to the users, unless the operator has asked for that.
-fn refuse_side_effects(
-    content: &Content,
-    options: &options::Restore,
-    (data, own): (&Path, Option<ClusterId>),
-    listed: &BTreeSet<String>,
-) -> Result<(), Failure> {
-    let mut inherited = BTreeSet::new();
-    if !options.supersede {
-        inherited = &content.meta.roles.supersessions(content.cluster)
-            | &data_directory::supersessions(data);
-        inherited.retain(|it| it.old != content.cluster);
-    }
-    if inherited.is_empty() && options.asks_for_users() {
-        return Ok(());
-    }
-    let mut recorded = recorded_hosts(content, options);
-    if let Some(recorded) = recorded.as_mut().filter(|_| !inherited.is_empty()) {
-        recorded.extend(data_directory::addresses(data));
-    }
-    // A node that answers at two addresses is known by the first.
-    let others = &recorded.unwrap_or_default() - listed;
-    let hosts = Hosts::at(&Vec::from_iter(listed.iter().cloned().chain(others)));
-    bystanders::refuse_by_host(&inherited, &hosts, listed, own)?;
-    if options.asks_for_users() {
-        return Ok(());
-    }
-    takeover::refuse_outdated_users(content, data, listed, &hosts)
-}
-
-/// Returns a line about each cluster that the source has superseded, since one that does not answer
-/// now may be in use. `next` is what the operator must not do then.
-fn superseded_notes(content: &Content, next: &str) -> String {
-    let note = |cluster: &ClusterId| {
-        format!(
-            "\nthe source has superseded cluster {:016x}, so the restored cluster may stop its \
-             nodes. If that cluster is in use on other hosts, do not {next}",
-            cluster.0
-        )
-    };
-    content.meta.roles.superseded.iter().map(note).collect()
 }
 
 /// Logs in with this host's secret, and returns the addresses of the source's members. Without a

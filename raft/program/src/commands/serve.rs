@@ -23,10 +23,10 @@ use runtime::memory_limit::Allowance;
 use runtime::{
     CheckUpload, Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service,
 };
-use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, LifecycleStatus, StartParameters};
 use servers::node::start::RunningNode;
 use servers::storage::application::Application;
+use succession::Plan;
 use testbed::guard;
 use tokio::sync::watch;
 

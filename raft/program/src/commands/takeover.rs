@@ -1,9 +1,8 @@
 //! `raft takeover`: swaps the two sites, or leads their nodes through a forced takeover.
 //! `raft restore --cluster` and `raft recover` lead all nodes through the same steps. This only
-//! gathers facts and carries out the [decisions](servers::lifecycle::takeover::command). Must never
+//! gathers facts and carries out the [decisions](succession::command). Must never
 //! change anything before that was shown and confirmed.
 
-pub(super) mod bystanders;
 mod hosts;
 mod prompt;
 mod replacement;
@@ -20,11 +19,13 @@ use backup::selection::until::Until;
 use client::login;
 use console::exit::{self, Failure};
 use console::{print, text};
-use servers::lifecycle::takeover::command::{Command, Goal, Host, Step};
-use servers::lifecycle::takeover::{Plan, Request};
+use servers::os::clock;
+use succession::command::{Command, Goal, Host, Step};
+use succession::{Plan, Request};
 
 pub(super) use self::hosts::Hosts;
 use self::prompt::Consent;
+pub(super) use self::prompt::describe_effect;
 use self::replacement::Replacement;
 pub(super) use self::replacement::Restored;
 pub(super) use self::users::refuse_outdated_users;
@@ -114,8 +115,6 @@ struct TakeoverRun<'a> {
     until: Option<Until>,
     /// Set for a restore.
     read_source: Option<ReadSource<'a>>,
-    /// [`Restored::recorded`], until the first plan has been checked.
-    recorded: Option<BTreeSet<String>>,
 }
 
 impl<'a> TakeoverRun<'a> {
@@ -131,8 +130,9 @@ impl<'a> TakeoverRun<'a> {
         }
         let hosts = Hosts::find(change.at.as_deref(), goal)?;
         let without = without.iter().map(|name| name.trim().to_owned()).collect();
-        let command = Command::with_unreadable(goal, without, &hosts.facts(), hosts.unreadable())
-            .map_err(|why| refusal(&why))?;
+        let command =
+            Command::new(goal, without, &hosts.facts(), hosts.unreadable(), clock::wall())
+                .map_err(|why| refusal(&why))?;
         let size = hosts.facts().iter().map(|host| host.size).max().unwrap_or_default();
         let run = TakeoverRun {
             change,
@@ -144,7 +144,6 @@ impl<'a> TakeoverRun<'a> {
             replacement: None,
             until: None,
             read_source: None,
-            recorded: None,
         };
         Ok((run, hosts))
     }
@@ -152,11 +151,7 @@ impl<'a> TakeoverRun<'a> {
     /// Carries out [`Step::Read`].
     fn read(&mut self, names: &[String], hosts: &Hosts) -> anyhow::Result<()> {
         let replacement = match self.read_source {
-            Some(read) => {
-                let mut restored = read(&self.addresses)?;
-                self.recorded = restored.recorded.take();
-                Replacement::from_restored(restored, names, hosts)?
-            }
+            Some(read) => Replacement::from_restored(read(&self.addresses)?, names, hosts)?,
             None => Replacement::from_survivors(names, hosts, self.until)?,
         };
         self.timeout += Duration::from_secs(replacement.source.size / MIN_COPY_RATE);
@@ -184,11 +179,6 @@ impl<'a> TakeoverRun<'a> {
         let mut has_served = false;
         loop {
             let step = self.command.next(&hosts.facts());
-            if let Some(plan) = proposed_plan(&step)
-                && let Some(recorded) = self.recorded.take()
-            {
-                bystanders::refuse_plan(plan, &hosts, &recorded)?;
-            }
             if seen.insert(progress_fingerprint(&hosts)) {
                 advanced = Instant::now();
             }
@@ -229,7 +219,12 @@ impl<'a> TakeoverRun<'a> {
                 }
                 Step::Order(orders) => {
                     let agreed = self.consents.len();
-                    if !self.confirm(prompt::explain(&orders, &hosts, self.replacement.as_ref()))? {
+                    if !self.confirm(prompt::explain(
+                        &orders,
+                        &hosts,
+                        self.replacement.as_ref(),
+                        self.command.goal(),
+                    ))? {
                         return Ok(());
                     }
                     if self.consents.len() > agreed {
@@ -309,7 +304,7 @@ impl<'a> TakeoverRun<'a> {
         let is_bootstrapping = self.consents.iter().any(|it| matches!(it, Consent::Successor(_)));
         let is_successor = |host: &&Host| {
             self.command.planned() == Some(host.cluster)
-                || (is_bootstrapping && host.superseded.contains(&self.command.cluster()))
+                || (is_bootstrapping && host.lineage.predecessors.contains(&self.command.cluster()))
         };
         let facts = hosts.facts();
         let Some(leader) = facts.iter().filter(is_successor).find(|host| host.serves) else {
@@ -323,18 +318,6 @@ impl<'a> TakeoverRun<'a> {
         ))?;
         print::line("if cluster.id is set, change it to this ID on every host")?;
         Ok(true)
-    }
-}
-
-/// Returns the plan that this step begins to carry out.
-fn proposed_plan(step: &Step) -> Option<&Plan> {
-    match step {
-        Step::Upload(plan, _) => Some(plan),
-        Step::Order(orders) => orders.iter().find_map(|(_, request)| match request {
-            Request::Prepare(plan) => Some(plan),
-            _ => None,
-        }),
-        _ => None,
     }
 }
 

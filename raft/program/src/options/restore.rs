@@ -68,8 +68,8 @@ pub struct Restore {
     /// With --cluster or --drill, the addresses of the cluster [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
-    /// Fences the cluster that FILE was taken from: the new cluster stops each of its nodes that it
-    /// can reach
+    /// Replaces the cluster that FILE was taken from, and any that has replaced that: their nodes stop
+    /// when they hear of the new cluster
     #[structopt(long, conflicts_with_all = &["members", "save"])]
     pub supersede: bool,
     /// With --supersede, the client addresses of the old cluster, if FILE does not record them

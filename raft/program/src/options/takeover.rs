@@ -32,8 +32,7 @@ pub struct Takeover {
     /// Turns the nodes of a superseded cluster into standbys of the cluster that replaced it
     #[structopt(long, group = "mode")]
     pub rejoin: bool,
-    /// Lets a superseded cluster serve again. First shut down the cluster that replaced it, and
-    /// move its data directories away
+    /// Chooses the old cluster over any that has replaced it. First shut that one down
     #[structopt(long, group = "mode")]
     pub resume: bool,
     /// Excludes a node, such as an unreachable standby; may be given several times

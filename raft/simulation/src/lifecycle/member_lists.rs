@@ -104,7 +104,7 @@ impl<W: Workload> World<W> {
     /// Returns the report that a running node's own lifecycle gets.
     pub(super) fn own_report(&self, node: usize) -> Option<Report> {
         let (server, names) = (self.nodes[node].server()?, self.names_of(node)?);
-        Some(report::own(names, &server.status(), server.self_check()))
+        Some(report::own(names, &server.status(), server.self_check(), &Default::default()))
     }
 
     /// Returns a running node's reply to `RAFT.STATUS`, as another host parses it.

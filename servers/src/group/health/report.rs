@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{
-    Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Sites, Supersession, Term,
-};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Sites, Term};
 use states::Micros;
+use succession::{Lineage, TakeoverState};
 
 use crate::group::api::{PeerStatus, Status};
 use crate::group::health::member_health::SelfCheck;
@@ -46,10 +45,8 @@ pub struct Report {
     pub standbys: BTreeSet<NodeId>,
     /// See [`MemberRoles::members_after_forced_takeover`](messages::MemberRoles::members_after_forced_takeover). Only a node's own lifecycle is told them.
     pub heirs: BTreeSet<NodeId>,
-    /// The clusters that the node's cluster has replaced.
-    pub superseded: BTreeSet<ClusterId>,
-    /// See [`MemberRoles::inherited`](messages::MemberRoles::inherited).
-    pub inherited: BTreeSet<Supersession>,
+    /// Which cluster of its service the node knows to be chosen.
+    pub lineage: Lineage,
     /// See [`MemberRoles::sites`](messages::MemberRoles::sites).
     pub sites: Sites,
     /// The node's takeover state.
@@ -73,16 +70,12 @@ pub struct Report {
 pub struct TakeoverSummary {
     /// The node has no entry from a leader of its cluster, so that cluster may never serve.
     pub is_tentative: bool,
-    /// The node has stopped because another cluster serves instead.
-    pub is_superseded: bool,
-    /// The cluster for which the node has stopped, if it is a successor and not merely a rival.
-    pub successor: Option<ClusterId>,
     /// The node does not serve clients, or not yet.
     pub is_closed: bool,
     /// The node is configured to join as a standby.
     pub is_configured_standby: bool,
-    /// The clusters that an operator has abandoned in favour of the node's cluster.
-    pub abandoned: BTreeSet<ClusterId>,
+    /// The node's settings put it at the standbys' site, even if a takeover has made it a voter.
+    pub is_at_standby_site: bool,
 }
 
 /// What a node has received from another one.
@@ -109,6 +102,7 @@ impl Report {
         status: &Status,
         check: SelfCheck,
         configured: &[Contact],
+        takeover_state: &TakeoverState,
     ) -> Report {
         let membership = &status.membership;
         let contact = |node| {
@@ -147,10 +141,12 @@ impl Report {
             witnesses: check.roles.witnesses.clone(),
             standbys: check.roles.standbys_among(membership),
             heirs: check.roles.members_after_forced_takeover(membership, status.id),
-            superseded: check.roles.superseded.clone(),
-            inherited: check.roles.inherited.clone(),
+            lineage: takeover_state.lineage(cluster, &check.roles),
             sites: check.roles.sites.clone(),
-            takeover: TakeoverSummary::default(),
+            takeover: TakeoverSummary {
+                is_tentative: !takeover_state.has_entries(cluster, status.last.index),
+                ..TakeoverSummary::default()
+            },
             members_version: membership.version,
             is_changing: membership.is_joint(),
             healthy: membership.all().filter(|node| status.is_healthy(*node)).collect(),
@@ -169,6 +165,11 @@ impl Report {
         } else {
             NodeKind::Data
         }
+    }
+
+    /// Returns the lineage, unless the node's cluster may never serve, and so must stop nobody.
+    pub fn announced(&self) -> Option<&Lineage> {
+        (!self.takeover.is_tentative).then_some(&self.lineage)
     }
 
     pub(crate) fn leads(&self) -> bool {

@@ -127,13 +127,15 @@ fn a_restored_cluster_that_was_most_of_its_list_never_waits_for_new_hosts() {
 }
 
 #[test]
-fn a_node_that_returns_to_its_cluster_forgets_what_a_cancelled_restore_has_inherited() {
+fn a_node_that_joins_takes_the_mandate_of_its_leader_whatever_it_knew() {
     let mut scene = Scene::new(Origin::Bootstrap(None));
-    let inherited = messages::Supersession { old: ClusterId(5), successor: ClusterId(6) };
-    scene.restart_with(|settings| settings.takeover_state.inherited = [inherited].into());
+    let [stale, present] =
+        [chosen(ClusterId(5), ClusterId(6), 9), chosen(CLUSTER, ClusterId(4), 2)];
+    scene.restart_with(|settings| settings.takeover_state.mandate = stale.mandate);
     remove(scene.at("a"), C);
+    scene.at("a").lineage = present.clone();
     scene.finds_empty();
     scene.pass(30);
     assert!(creation(&scene).is_some());
-    assert!(scene.lifecycle.settings().takeover_state.inherited.is_empty());
+    assert_eq!(scene.lifecycle.settings().takeover_state.mandate, present.mandate);
 }

@@ -71,7 +71,7 @@ fn leftover_hosts_delay_neither_a_restart_nor_a_restore() {
 #[test]
 fn no_call_stops_a_pinned_node_a_later_member_a_successor_or_the_callers_own_cluster() {
     let mut successor = bootstrapped(|_, _| {});
-    successor.own.superseded = [ClusterId(9)].into();
+    successor.own.lineage = chosen(CLUSTER, ClusterId(9), 1);
     let cases = [
         (bootstrapped(|it, _| it.origin = Origin::Bootstrap(Some(CLUSTER))), LED),
         (bootstrapped(|_, found| found.identity.joined = true), LED),
@@ -90,19 +90,4 @@ fn a_node_that_is_standalone_or_has_no_credentials_serves_at_once() {
     assert!(!has_served(&bootstrapped(|_, _| {})));
     assert!(has_served(&bootstrapped(|settings, _| settings.is_standalone = true)));
     assert!(has_served(&bootstrapped(|settings, _| settings.has_secret = false)));
-}
-
-#[test]
-fn a_copy_of_a_successor_yields_while_it_is_called_but_a_successor_does_not() {
-    let successor = bootstrapped(|_, _| {});
-    let mut copy = bootstrapped(|_, _| {});
-    copy.own.inherited =
-        [messages::Supersession { old: ClusterId(6), successor: ClusterId(5) }].into();
-    for (mut scene, yields) in [(successor, false), (copy, true)] {
-        scene.own.superseded = [ClusterId(6)].into();
-        call_for(&mut scene, 30, LED);
-        assert_eq!(lifecycle_status(&scene) == STOPPED, yields);
-        scene.pass(4);
-        assert_eq!(lifecycle_status(&scene), (ServiceState::Open, None));
-    }
 }

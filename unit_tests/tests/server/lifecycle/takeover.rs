@@ -1,16 +1,13 @@
 //! When a node stops for a successor, and which steps of a forced takeover it accepts.
 
-use std::collections::BTreeSet;
-
-use messages::Supersession;
-use servers::lifecycle::takeover::{
-    Receiver, Request, RunningNodeFacts, Stage, Stop, Succession, Summary, TakeoverState,
-};
+use servers::lifecycle::takeover::{RequestTarget, Summary};
+use succession::{Receiver, Request, Stage, Stop, Succession, TakeoverState};
 
 use super::slow_hosts::pass_with_delay;
 use super::*;
 
 mod command;
+mod mandates;
 
 const LAST: messages::LogPosition = messages::LogPosition { term: Term(2), index: LogIndex(9) };
 
@@ -25,8 +22,8 @@ fn two_sites(has_secret: bool) -> Scene {
     scene
 }
 
-fn successor(superseded: ClusterId) -> HostAnswer {
-    HostAnswer::Report(Report { cluster: SUCCESSOR, superseded: [superseded].into(), ..report(B) })
+fn successor(service: ClusterId) -> HostAnswer {
+    HostAnswer::Report(report_of(chosen(SUCCESSOR, service, 5), B))
 }
 
 fn stop(scene: &Scene) -> Option<Stop> {
@@ -48,14 +45,10 @@ fn only_a_successor_with_the_secret_stops_a_node() {
         scene.own.leader = None; // so it asks all hosts
         scene.finds_intact();
         scene.pass(10);
-        let expected = stops.then_some(Stop {
-            cluster: CLUSTER,
-            successor: Some(SUCCESSOR),
-            is_for_rival: false,
-        });
+        let expected = stops.then_some(Stop { cluster: CLUSTER, successor: Some(SUCCESSOR) });
         assert_eq!(stop(&scene), expected, "{has_secret} {named:?} {is_member}");
         assert_eq!(
-            lifecycle_status(&scene) == (ServiceState::OtherCluster, Some("superseded")),
+            lifecycle_status(&scene) == (ServiceState::Superseded, Some("superseded")),
             stops
         );
         assert!(!has_quarantined(&scene) && !has_exited(&scene));
@@ -76,24 +69,22 @@ fn a_successor_that_has_moved_is_found_at_its_listed_address() {
 }
 
 #[test]
-fn a_proof_stops_a_node_with_outdated_credentials_unless_the_successor_is_abandoned() {
+fn a_notice_stops_a_node_with_outdated_credentials_unless_its_own_mandate_is_later() {
+    let notice = |epoch| HostAnswer::Notice(chosen(SUCCESSOR, CLUSTER, epoch).mandate);
     let cases = [
-        (HostAnswer::Successor(SUCCESSOR), false, true),
-        (HostAnswer::Successor(SUCCESSOR), true, false),
-        (HostAnswer::Denied("another secret".into()), false, false),
+        (notice(5), 0, true),
+        (notice(5), 6, false),
+        (notice(0), 0, true), // from version 0.6.0
+        (HostAnswer::Denied("another secret".into()), 0, false),
     ];
     for has_secret in [true, false] {
-        for (answer, is_abandoned, stops) in cases.clone() {
+        for (answer, own_epoch, stops) in cases.clone() {
             let mut scene = two_sites(has_secret);
-            scene.restart_with(|settings| {
-                settings.has_peer_tls = !has_secret;
-                settings
-                    .takeover_state
-                    .abandoned
-                    .extend(is_abandoned.then_some((CLUSTER, SUCCESSOR)));
-            });
+            scene.restart_with(|settings| settings.has_peer_tls = !has_secret);
+            scene.own.lineage = chosen(CLUSTER, CLUSTER, own_epoch);
             scene.answers.insert("b", answer);
-            scene.finds_intact();
+            let own = scene.own.lineage.clone();
+            scene.finds_intact_with(|found| found.lineage = own);
             scene.pass(10);
             assert_eq!((stop(&scene).is_some(), has_served(&scene)), (stops, !stops));
         }
@@ -101,39 +92,51 @@ fn a_proof_stops_a_node_with_outdated_credentials_unless_the_successor_is_abando
 }
 
 #[test]
-fn a_successor_is_announced_only_by_a_node_that_has_its_entries() {
-    for (last, announced) in [(0, 0), (9, 1)] {
+fn a_mandate_is_announced_and_believed_only_from_a_node_that_has_entries_of_its_cluster() {
+    for is_tentative in [true, false] {
         let mut scene = two_sites(true);
-        (scene.own.superseded, scene.own.last) = ([ClusterId(6)].into(), LogIndex(last));
+        scene.own.lineage = chosen(CLUSTER, ClusterId(6), 1);
+        scene.own.takeover.is_tentative = is_tentative;
+        let mut other = report_of(chosen(SUCCESSOR, ClusterId(6), 2), B);
+        other.takeover.is_tentative = is_tentative;
+        scene.answers.insert("b", HostAnswer::Report(other));
         scene.finds_intact();
-        scene.pass(1);
-        let lineage = last!(scene, Action::Publish(it) => it.lineage.clone()).flatten();
-        assert_eq!(lineage.unwrap().superseded.len(), announced);
+        scene.pass(2);
+        let notices = last!(scene, Action::Publish(it) => it.notices.clone()).flatten().unwrap();
+        assert_eq!([notices.mandate.is_none(), stop(&scene).is_none()], [is_tentative; 2]);
     }
 }
 
 #[test]
-fn a_successor_stops_an_old_node_before_it_serves_and_then_forgets_its_host() {
-    let is_told = |scene: &Scene| last!(scene, Action::Supersede { cluster, .. } => *cluster);
-    let old = Report { cluster: ClusterId(6), members: Vec::new(), ..report(A) };
-    for (has_secret, is_superseded) in [(true, true), (false, true), (true, false)] {
+fn a_successor_stops_an_old_node_before_it_serves_and_calls_until_its_directory_is_gone() {
+    let told = |scene: &Scene| last!(scene, Action::Tell(_, Request::Yield { mandate, .. }) => mandate.epoch);
+    let old = Report { members: Vec::new(), ..report_of(Lineage::first(ClusterId(6)), A) };
+    let (new, outdated) = (Level::NEWEST, Level::FOURTEENTH);
+    for (has_secret, service, supported, epoch) in [
+        (true, 6, new, Some(5)),
+        (true, 6, outdated, Some(0)),
+        (false, 6, new, None),
+        (true, 9, new, None),
+    ] {
         let mut scene = two_sites(has_secret);
-        scene
-            .restart_with(|settings| settings.takeover_state.old_hosts = ["old".to_owned()].into());
-        scene.own.superseded.extend(is_superseded.then_some(old.cluster));
-        scene.answers.insert("old", HostAnswer::Report(old.clone()));
+        scene.restart_with(|it| it.takeover_state.old_hosts = ["old".to_owned()].into());
+        scene.own.lineage = chosen(CLUSTER, ClusterId(service), 5);
+        scene.answers.insert("old", HostAnswer::Report(Report { supported, ..old.clone() }));
         scene.finds_intact();
         scene.pass(3);
-        let stops_it = has_secret && is_superseded;
-        assert_eq!(
-            (is_told(&scene), has_served(&scene)),
-            (stops_it.then_some(old.cluster), !stops_it)
-        );
+        assert_eq!((told(&scene), has_served(&scene)), (epoch, epoch.is_none()));
 
-        scene.at("old").takeover.is_superseded = true;
-        scene.pass(3);
-        assert_eq!(lifecycle_status(&scene).0, ServiceState::Open);
-        assert_eq!(scene.lifecycle.settings().takeover_state.old_hosts.is_empty(), has_secret);
+        let is_called =
+            |scene: &Scene| !scene.lifecycle.settings().takeover_state.old_hosts.is_empty();
+        scene.at("old").lineage.mandate = scene.own.lineage.mandate;
+        scene.pass(10);
+        assert_eq!(
+            (lifecycle_status(&scene).0, is_called(&scene)),
+            (ServiceState::Open, service == 6)
+        );
+        scene.at("old").lineage = Lineage::first(ClusterId(11));
+        scene.pass(10);
+        assert_eq!(is_called(&scene), !has_secret);
     }
 }
 
@@ -168,16 +171,12 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
     assert_eq!(lifecycle_status(&scene).0, ServiceState::Open, "an absent standby blocks nothing");
     scene.answers.insert("b", successor(CLUSTER));
     scene.pass(4);
-    assert_eq!(lifecycle_status(&scene).0, ServiceState::OtherCluster);
+    assert_eq!(lifecycle_status(&scene).0, ServiceState::Superseded);
     scene.answers.insert("b", HostAnswer::Down);
     scene.pass(10);
-    assert_eq!(
-        lifecycle_status(&scene).0,
-        ServiceState::OtherCluster,
-        "only a person ends the stop"
-    );
-    let resume = Request::Resume { cluster: CLUSTER, abandoned: [SUCCESSOR].into() };
-    let request_target = servers::lifecycle::takeover::RequestTarget::Running(&scene.own, LAST);
+    assert_eq!(lifecycle_status(&scene).0, ServiceState::Superseded, "only a person ends the stop");
+    let resume = Request::Resume { cluster: CLUSTER, mandate: chosen(CLUSTER, CLUSTER, 6).mandate };
+    let request_target = RequestTarget::Running(&scene.own, LAST);
     scene.actions.extend(scene.lifecycle.request(resume, request_target, [].into()).unwrap());
     scene.answers.insert("b", successor(CLUSTER));
     scene.pass(10);
@@ -195,7 +194,7 @@ fn a_node_never_serves_beside_a_successor_that_answers_slowly() {
         pass_with_delay(&mut scene, 4 * delay, &[("b", successor(CLUSTER))], delay);
         assert_eq!(
             lifecycle_status(&scene),
-            (ServiceState::OtherCluster, Some("superseded")),
+            (ServiceState::Superseded, Some("superseded")),
             "{delay} s"
         );
         let opens =
@@ -205,27 +204,25 @@ fn a_node_never_serves_beside_a_successor_that_answers_slowly() {
 }
 
 #[test]
-fn a_node_stops_with_its_peer_unless_the_successor_is_abandoned() {
-    let own = Stop { cluster: CLUSTER, successor: Some(SUCCESSOR), is_for_rival: false };
-    let stopped =
-        TakeoverState { stop: Some(own), ..TakeoverState::default() }.summary(CLUSTER, LAST.index);
-    let resumed = Summary { abandoned: [SUCCESSOR].into(), ..Summary::default() };
+fn a_node_stops_with_its_peer_and_resumes_with_it() {
     let mut scene = two_sites(true);
     scene.answers.insert("b", HostAnswer::Down);
-    let peer = Report { takeover: stopped.clone(), ..report(A) };
-    scene.answers.insert("a", HostAnswer::Report(peer));
+    scene.own.leader = None;
+    scene.at("a").lineage.mandate = chosen(SUCCESSOR, CLUSTER, 5).mandate;
     scene.finds_intact();
     scene.pass(1);
-    assert_eq!((stop(&scene), lifecycle_status(&scene).0), (Some(own), ServiceState::OtherCluster));
-    for takeover_state in [&TakeoverState::default(), &scene.lifecycle.settings().takeover_state] {
-        assert_eq!(takeover_state.after_peers(CLUSTER, [&stopped, &resumed]).stop, None);
-    }
+    let own = Stop { cluster: CLUSTER, successor: Some(SUCCESSOR) };
+    assert_eq!((stop(&scene), lifecycle_status(&scene).0), (Some(own), ServiceState::Superseded));
+    scene.at("a").lineage = chosen(CLUSTER, CLUSTER, 6);
+    scene.pass(10);
+    assert_eq!((stop(&scene), lifecycle_status(&scene).0), (None, ServiceState::Open));
 }
 
 #[test]
 fn a_listed_standby_that_refuses_the_secret_or_has_another_cluster_stops_no_voter() {
     let takeover = Summary { is_configured_standby: true, ..Summary::default() };
-    let foreign = HostAnswer::Report(Report { cluster: ClusterId(9), takeover, ..report(B) });
+    let foreign =
+        HostAnswer::Report(Report { takeover, ..report_of(Lineage::first(ClusterId(9)), B) });
     for answer in [HostAnswer::Denied("another secret".into()), foreign] {
         let mut scene = Scene::new(Origin::Bootstrap(None));
         let mut settings = scene.lifecycle.settings().clone();
@@ -279,7 +276,7 @@ fn a_late_request_does_not_move_a_host_whose_disk_was_replaced() {
     for (ticket, is_accepted) in [(first_ticket, true), (second_ticket, false)] {
         let empty = Receiver {
             name: "c",
-            cluster: ticket,
+            lineage: Lineage::first(ticket),
             last: None,
             has_leader: false,
             is_witness: false,
@@ -294,82 +291,15 @@ fn a_late_request_does_not_move_a_host_whose_disk_was_replaced() {
 }
 
 #[test]
-fn a_node_starts_among_the_hosts_of_any_cluster_that_its_own_has_superseded() {
-    for (theirs, starts) in [(5, true), (6, true), (9, false)] {
+fn a_node_starts_among_the_hosts_of_any_cluster_of_its_service() {
+    for (theirs, service, starts) in [(5, 5, true), (6, 5, true), (9, 9, false)] {
         let mut scene = Scene::new(Origin::Bootstrap(None));
-        ["a", "b"].into_iter().for_each(|host| scene.at(host).cluster = ClusterId(theirs));
-        scene.finds_intact_with(|found| found.superseded = [5, 6].map(ClusterId).into());
+        let lineage = chosen(ClusterId(theirs), ClusterId(service), theirs - service);
+        scene.answers.insert("a", HostAnswer::Report(report_of(lineage.clone(), A)));
+        scene.answers.insert("b", HostAnswer::Report(report_of(lineage, B)));
+        scene.finds_intact_with(|found| found.lineage = chosen(CLUSTER, ClusterId(5), 2));
         assert_eq!(!has_exited(&scene), starts, "{theirs}");
     }
-}
-
-type Ids = &'static [u64];
-/// Pairs of a superseded cluster and its successor.
-type Pairs = &'static [(u64, u64)];
-
-fn set(ids: Ids) -> BTreeSet<ClusterId> {
-    ids.iter().copied().map(ClusterId).collect()
-}
-
-fn pairs(pairs: Pairs) -> BTreeSet<Supersession> {
-    let pair = |it: &(u64, u64)| Supersession { old: ClusterId(it.0), successor: ClusterId(it.1) };
-    pairs.iter().map(pair).collect()
-}
-
-#[test]
-fn an_inherited_entry_stops_only_its_cluster_and_only_until_its_takeovers_are_undone() {
-    // Cluster 1 meets cluster 2. Each has the clusters that it has superseded, and those of them
-    // that it has inherited. The last set was abandoned in favour of cluster 1.
-    type Sets = (Ids, Pairs);
-    let cases: [(Sets, Sets, Ids, bool); 14] = [
-        ((&[], &[]), (&[1], &[(1, 9)]), &[], true),
-        // Rivals, and copies, which may have replaced clusters of their own.
-        ((&[6], &[]), (&[6], &[]), &[], true),
-        ((&[6, 7], &[(6, 5)]), (&[6, 7], &[(6, 5)]), &[], true),
-        ((&[6], &[]), (&[6], &[(6, 1)]), &[], false),
-        ((&[6], &[]), (&[6, 7], &[(6, 1)]), &[], false),
-        ((&[6, 7], &[(6, 2)]), (&[6], &[]), &[], false),
-        ((&[6, 8], &[(6, 5)]), (&[6, 7], &[(6, 5)]), &[], false),
-        // Copies of the abandoned cluster.
-        ((&[], &[]), (&[1], &[(1, 9)]), &[9], false),
-        ((&[], &[]), (&[1, 7], &[(1, 9)]), &[9], false),
-        ((&[], &[]), (&[1, 9], &[(1, 8), (1, 9), (9, 8)]), &[8, 9], false),
-        // A later successor, its copies, and a copy of the abandoned cluster that has replaced it.
-        ((&[], &[]), (&[1], &[]), &[9], true),
-        ((&[], &[]), (&[1], &[(1, 8)]), &[9], true),
-        ((&[], &[]), (&[1, 9], &[(1, 8), (9, 8)]), &[9], true),
-        ((&[], &[]), (&[1], &[(1, 8), (1, 9)]), &[9], true),
-    ];
-    let summary = &Summary::default();
-    for case @ (ours, theirs, abandoned, stops) in cases {
-        let [ours, theirs] = [(1, ours), (2, theirs)].map(|(id, (superseded, inherited))| {
-            (ClusterId(id), set(superseded), pairs(inherited))
-        });
-        let [own, other] =
-            [&ours, &theirs].map(|(cluster, superseded, inherited)| RunningNodeFacts {
-                cluster: *cluster,
-                superseded,
-                inherited,
-                voters: 3,
-                has_leader: true,
-                summary,
-            });
-        let abandoned = set(abandoned).into_iter().map(|it| (own.cluster, it)).collect();
-        let state = TakeoverState { abandoned, ..TakeoverState::default() };
-        assert_eq!(state.after_round(own, &[other]).stop.is_some(), stops, "{case:?}");
-    }
-}
-
-#[test]
-fn a_copy_announces_the_cluster_that_took_over_if_there_is_only_one() {
-    let mut scene = two_sites(true);
-    (scene.own.superseded, scene.own.last) = (set(&[101, 102, 103]), LogIndex(9));
-    scene.own.inherited = pairs(&[(102, 8), (103, 8), (103, 9)]);
-    scene.finds_intact();
-    scene.pass(1);
-    let lineage = last!(scene, Action::Publish(it) => it.lineage.clone()).flatten();
-    let successors = Vec::from_iter(lineage.unwrap().superseded.into_values());
-    assert_eq!(successors, [CLUSTER, ClusterId(8), CLUSTER]);
 }
 
 #[test]

@@ -2,16 +2,16 @@
 
 use super::super::{NAMES, Site, logs};
 use crate::common::Process;
-use crate::program::output::done;
+use crate::program::output::{done, failed};
 
 impl Site {
     /// Restores the second site host by host, with a list of only its own hosts.
-    fn restore_second_site(&self, backup: &str) -> [Process; 3] {
+    fn restore_second_site(&self, arguments: &str) -> [Process; 3] {
         let list = [2, 3, 4].map(|it| format!("{}={}", NAMES[it], self.address(it))).join(",");
         let settings = [("RAFT_CLUSTER_MEMBERS", &*list), ("RAFT_STANDBY", "false")];
         let nodes = [2, 3, 4].map(|node| {
-            let said = self.ok(node, &format!("restore {backup}"));
-            assert_eq!(said.contains("the source has superseded"), backup == "after", "{said}");
+            let words = Vec::from_iter(["restore"].into_iter().chain(arguments.split(' ')));
+            done(&self.raft(node, &words).envs(settings).output().expect("it runs"));
             self.start(node, &settings)
         });
         (2..5).for_each(|node| self.await_key(node));
@@ -21,30 +21,27 @@ impl Site {
 
 #[test]
 #[ignore = "slow"]
-fn every_restore_inherits_the_superseded_clusters_of_its_source() {
+fn the_first_site_stops_for_a_second_site_that_was_restored_with_supersede() {
     let (site, nodes, _) = Site::two();
-    let nodes = site.take_over(nodes);
-    site.ok(2, "backup after");
+    site.ok(0, "backup before");
     drop(nodes);
-
-    (2..5).for_each(|node| site.empty(node));
-    let nodes = [2, 3, 4].map(|node| site.start_at_its_site(node));
-    let restore = ["restore", "after", "--cluster", "--without", "a", "--without", "b", "--yes"];
-    site.awaits(2, &restore, |_| true);
+    let nodes = site.restore_second_site("before --supersede");
     site.first_site_stops(&[]);
     drop(nodes);
 
     // The first site forgets that it has stopped.
     (0..2).for_each(|it| std::fs::remove_file(site.data(it).join("takeover")).expect("a file"));
     (2..5).for_each(|node| site.empty(node));
-    let _nodes = site.restore_second_site("after");
+    let _nodes = [2, 3, 4].map(|node| site.start_at_its_site(node));
+    let restore = "restore before --cluster --without a --without b --supersede --yes";
+    site.awaits(2, &Vec::from_iter(restore.split(' ')), |_| true);
     site.first_site_stops(&[]);
     site.awaits(2, &["cli", "set", "later", "yes"], |_| true);
 }
 
 #[test]
 #[ignore = "slow"]
-fn all_restored_hosts_inherit_what_any_replaced_directory_had_superseded() {
+fn all_restored_hosts_get_the_mandate_of_any_replaced_directory() {
     let (site, nodes, _) = Site::two();
     site.ok(0, "backup before");
     drop(site.take_over(nodes));
@@ -80,63 +77,31 @@ fn a_sole_voter_that_has_stopped_does_not_stop_the_restored_cluster() {
 
 #[test]
 #[ignore = "slow"]
-fn a_copy_stops_a_resumed_cluster_only_for_a_takeover_that_was_not_undone() {
-    let site = Site { listed: 2, ..Site::new() };
-    let own = format!("b={}", site.address(1));
-    let alone = [("RAFT_CLUSTER_MEMBERS", &*own)];
-    let take_over = |voter: Process, backup: &str| {
-        let _standby = site.start(1, &[("RAFT_STANDBY", "true")]);
-        site.awaits(0, &["member", "list"], |list| list.contains("stands by"));
-        site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
-        site.await_key(1);
-        drop(voter);
-        site.awaits(1, &["takeover", "--force", "--yes"], |_| true);
-        site.ok(1, &format!("backup {backup} --at {}", site.address(1)));
-        let mut voter = site.start(0, &[]);
-        logs(&mut voter, "has superseded this one");
-        voter
-    };
-    let restore = |line: &str| {
-        site.empty(1);
-        site.ok(1, line);
-        site.start(1, &alone)
-    };
-    let voter = take_over(site.start(0, &[]), "abandoned");
-    site.awaits(0, &["takeover", "--resume", "--yes"], |_| true);
+fn an_older_backup_supersedes_the_present_cluster_and_resuming_stops_the_new_hosts() {
+    let site = Site { listed: 1, ..Site::new() };
+    let mut old = site.start(0, &[]);
+    site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
+    site.ok(0, "backup monday.raft");
+    site.ok(0, "restore monday.raft --cluster --yes");
+    let supersede = format!("restore monday.raft --supersede --old-members {}", site.address(0));
+    done(&site.run_alone(1, &supersede));
+    let new = site.start_alone(1);
+    logs(&mut old, "has superseded this one");
+    failed(&site.run(0, &["takeover", "--resume", "--yes"]), 1, "and is running at");
 
-    drop(voter);
-    let copy = restore("restore abandoned");
-    site.await_key(1);
-    site.ok(1, &format!("backup copied --at {}", site.address(1)));
-    let mut voter = site.start(0, &[]);
-    site.awaits(0, &["cli", "set", "later", "yes"], |_| true);
-    assert!(!site.run(0, &["takeover", "--rejoin", "--yes"]).status.success());
+    drop(new);
+    site.ok(0, "takeover --resume --yes");
+    logs(&mut site.start_alone(1), "has superseded this one");
+    site.await_key(0);
 
-    // A copy of the copy, by the other way to restore.
-    drop((voter, copy));
+    // A copy begins another service, which the backup cannot stop.
+    drop(old);
+    site.empty(0);
+    site.ok(0, "restore monday.raft");
+    let _copy = site.start(0, &[]);
+    site.await_key(0);
     site.empty(1);
-    let copy = site.start(1, &alone);
-    site.awaits(1, &["cli", "set", "kept", "no"], |_| true);
-    let mut command = site.raft(1, &["restore", "copied", "--cluster", "--yes"]);
-    done(&command.envs(alone).output().expect("it runs"));
-    voter = site.start(0, &[]);
-    site.awaits(0, &["cli", "set", "later", "yes"], |_| true);
-    drop(copy);
-
-    let superseding = restore("restore abandoned --supersede");
-    logs(&mut voter, "has superseded this one");
-    drop(superseding);
-    site.awaits(0, &["takeover", "--resume", "--yes"], |_| true);
-
-    site.empty(1);
-    site.awaits(0, &["cli", "set", "kept", "no"], |_| true);
-    let marks = std::fs::read(site.data(0).join("takeover")).expect("a file");
-    drop(take_over(voter, "second"));
-    // The first site forgets that it has stopped.
-    std::fs::write(site.data(0).join("takeover"), marks).expect("a file");
-    let _copy = restore("restore second");
-    site.await_key(1);
-    logs(&mut site.start(0, &[]), "has superseded this one");
+    failed(&site.run_alone(1, &supersede), 1, "does not continue the source's");
 }
 
 #[test]

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use messages::{ClusterId, Contact, NodeId, NodeKind};
 use serde::{Deserialize, Serialize};
-use servers::lifecycle::takeover::command::Host;
 use states::WallTime;
+use succession::Lineage;
+use succession::command::Host;
 
 use super::Recorded;
 use super::transfer::Uploads;
@@ -17,8 +18,6 @@ pub struct EmptyState {
     pub name: String,
     /// The ticket of its directory, which requests name in place of a cluster.
     pub ticket: u64,
-    /// The cluster that its settings name.
-    pub pinned: Option<u64>,
     /// The [name](NodeKind::name) of its kind.
     pub kind: String,
     /// The address at which other nodes connect to it.
@@ -47,7 +46,7 @@ impl EmptyState {
             is_empty: true,
             cluster: ClusterId(self.ticket),
             uploads: self.uploads.as_ref().map(|uploads| uploads.states.clone()),
-            superseded: self.pinned.map(ClusterId).into_iter().collect(),
+            lineage: Lineage::first(ClusterId(self.ticket)),
             addresses: self.listed.values().cloned().collect(),
             takeover_state: self.takeover_state.clone().into(),
             listed: self.listed.keys().cloned().collect(),

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, Contact, LogIndex, LogPosition, NodeId, Sites, Supersession, Term};
+use messages::{ClusterId, Contact, LogIndex, LogPosition, Mandate, NodeId, Sites, Term};
 use serde::{Deserialize, Serialize};
-use servers::lifecycle::takeover::{Plan, Stage, Stop, Succession, TakeoverState, Upload};
+use succession::{Plan, Stage, Stop, Succession, TakeoverState, Upload};
 
 use crate::protocol::report;
 
@@ -40,20 +40,36 @@ impl From<Id> for ClusterId {
     }
 }
 
-/// A [`Supersession`]: the old cluster and its successor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct IdPair(Id, Id);
+/// A [`Mandate`] in JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RecordedMandate {
+    epoch: u64,
+    cluster: Id,
+    service: Id,
+}
 
-impl From<Supersession> for IdPair {
-    fn from(Supersession { old, successor }: Supersession) -> IdPair {
-        IdPair(old.into(), successor.into())
+impl From<Mandate> for RecordedMandate {
+    fn from(Mandate { epoch, cluster, service }: Mandate) -> RecordedMandate {
+        RecordedMandate { epoch, cluster: cluster.into(), service: service.into() }
     }
 }
 
-impl From<IdPair> for Supersession {
-    fn from(IdPair(old, successor): IdPair) -> Supersession {
-        Supersession { old: old.into(), successor: successor.into() }
+impl From<RecordedMandate> for Mandate {
+    fn from(RecordedMandate { epoch, cluster, service }: RecordedMandate) -> Mandate {
+        Mandate { epoch, cluster: cluster.into(), service: service.into() }
     }
+}
+
+/// Pairs of a cluster that version 0.6.0 has only copied from the source of a restore, and its
+/// successor.
+pub(crate) type Inherited = BTreeSet<(Id, Id)>;
+
+/// Returns the `superseded` clusters whose place a cluster has taken itself.
+pub(crate) fn predecessors(
+    superseded: &BTreeSet<Id>,
+    inherited: &Inherited,
+) -> BTreeSet<ClusterId> {
+    ids(&(superseded - &inherited.iter().map(|(old, _)| *old).collect()))
 }
 
 /// Converts a set of ids in either direction.
@@ -73,12 +89,14 @@ pub(super) fn position((term, index): (u64, u64)) -> LogPosition {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Recorded {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mandate: Option<RecordedMandate>,
     stopped: Option<Id>,
     superseded_by: Option<Id>,
-    stopped_for_rival: bool,
     succession: Option<RecordedSuccession>,
     plan: Option<RecordedPlan>,
     withdrawn: BTreeSet<Id>,
+    withdrawn_epoch: u64,
     abandoned: BTreeSet<(Id, Id)>,
     sites: Sites,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -87,8 +105,6 @@ pub struct Recorded {
     old_hosts: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     agreed: Option<Id>,
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    inherited: BTreeSet<IdPair>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -129,6 +145,7 @@ enum StageName {
 pub(super) struct RecordedPlan {
     from: Id,
     to: Id,
+    mandate: Option<RecordedMandate>,
     last: (u64, u64),
     voters: Vec<RecordedMember>,
     replaces: BTreeSet<Id>,
@@ -145,7 +162,7 @@ struct RecordedUpload {
     learners: Vec<RecordedMember>,
     witnesses: BTreeSet<String>,
     old_hosts: BTreeSet<String>,
-    inherited: BTreeSet<IdPair>,
+    inherited: Inherited,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -157,7 +174,8 @@ struct RecordedMember {
 }
 
 impl From<Plan> for RecordedPlan {
-    fn from(Plan { from, to, last, voters, replaces, sites, upload }: Plan) -> RecordedPlan {
+    fn from(plan: Plan) -> RecordedPlan {
+        let Plan { from, to, mandate, last, voters, replaces, sites, upload } = plan;
         let member = |Contact { node, name, peer, client }| RecordedMember {
             id: Id(node.0),
             name,
@@ -171,17 +189,28 @@ impl From<Plan> for RecordedPlan {
             learners: upload.learners.into_iter().map(member).collect(),
             witnesses: upload.witnesses,
             old_hosts: upload.old_hosts,
-            inherited: ids(&upload.inherited),
+            inherited: Inherited::new(),
         });
         let (from, to, last) = (from.into(), to.into(), pair(last));
         let (voters, replaces) = (voters.into_iter().map(member).collect(), ids(&replaces));
-        RecordedPlan { from, to, last, voters, replaces, sites, upload }
+        RecordedPlan {
+            from,
+            to,
+            mandate: mandate.map(Into::into),
+            last,
+            voters,
+            replaces,
+            sites,
+            upload,
+        }
     }
 }
 
 impl From<RecordedPlan> for Plan {
     fn from(recorded: RecordedPlan) -> Plan {
-        let RecordedPlan { from, to, last, voters, replaces, sites, upload } = recorded;
+        let RecordedPlan { from, to, mandate, last, voters, replaces, sites, upload } = recorded;
+        let inherited = upload.as_ref().map(|it| it.inherited.clone()).unwrap_or_default();
+        let replaces = predecessors(&replaces, &inherited);
         let member = |RecordedMember { id, name, peer, address }| Contact {
             node: NodeId(id.0),
             name,
@@ -195,11 +224,10 @@ impl From<RecordedPlan> for Plan {
             learners: upload.learners.into_iter().map(member).collect(),
             witnesses: upload.witnesses,
             old_hosts: upload.old_hosts,
-            inherited: ids(&upload.inherited),
         });
         let (from, to, last) = (from.into(), to.into(), position(last));
-        let (voters, replaces) = (voters.into_iter().map(member).collect(), ids(&replaces));
-        Plan { from, to, last, voters, replaces, sites, upload }
+        let (voters, mandate) = (voters.into_iter().map(member).collect(), mandate.map(Into::into));
+        Plan { from, to, mandate, last, voters, replaces, sites, upload }
     }
 }
 
@@ -221,9 +249,10 @@ impl From<TakeoverState> for Recorded {
             left_at: it.left_at.map(pair),
         });
         Recorded {
+            mandate: Some(takeover_state.mandate).filter(|it| it.epoch > 0).map(Into::into),
+            withdrawn_epoch: takeover_state.withdrawn_epoch,
             stopped: stop.map(|stop| stop.cluster.into()),
             superseded_by: stop.and_then(|stop| stop.successor).map(Id::from),
-            stopped_for_rival: stop.is_some_and(|stop| stop.is_for_rival),
             succession,
             plan: plan.map(RecordedPlan::from),
             withdrawn: ids(&withdrawn),
@@ -232,15 +261,13 @@ impl From<TakeoverState> for Recorded {
             unconfirmed: unconfirmed.map(Id::from),
             old_hosts: takeover_state.old_hosts,
             agreed: agreed.map(Id::from),
-            inherited: ids(&takeover_state.inherited),
         }
     }
 }
 
 impl From<Recorded> for TakeoverState {
     fn from(recorded: Recorded) -> TakeoverState {
-        let (successor, is_for_rival) =
-            (recorded.superseded_by.map(ClusterId::from), recorded.stopped_for_rival);
+        let successor = recorded.superseded_by.map(ClusterId::from);
         let succession = recorded.succession.map(|it| Succession {
             from: it.from.into(),
             to: it.to.into(),
@@ -255,7 +282,9 @@ impl From<Recorded> for TakeoverState {
         });
         let abandoned = recorded.abandoned.into_iter();
         TakeoverState {
-            stop: recorded.stopped.map(|id| Stop { cluster: id.into(), successor, is_for_rival }),
+            mandate: recorded.mandate.map(Into::into).unwrap_or_default(),
+            withdrawn_epoch: recorded.withdrawn_epoch,
+            stop: recorded.stopped.map(|id| Stop { cluster: id.into(), successor }),
             succession,
             plan: recorded.plan.map(Plan::from),
             withdrawn: ids(&recorded.withdrawn),
@@ -263,7 +292,6 @@ impl From<Recorded> for TakeoverState {
             unlogged_sites: recorded.sites,
             old_hosts: recorded.old_hosts,
             agreed: recorded.agreed.map(ClusterId::from),
-            inherited: ids(&recorded.inherited),
             unconfirmed: recorded.unconfirmed.map(ClusterId::from),
         }
     }

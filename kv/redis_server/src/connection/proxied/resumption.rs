@@ -24,7 +24,7 @@ const REFUSAL_IS_LOST: &[u8] =
 const MAX_OFFSET: u64 = 1 << 62;
 
 impl<B: Backend> Connection<B> {
-    pub(super) async fn begin_stay(&mut self, connection: u32, open: Open) -> io::Result<()> {
+    pub(super) async fn begin_stay(&mut self, connection: u32, mut open: Open) -> io::Result<()> {
         let start =
             open.answered.checked_sub(open.setup_bytes).filter(|_| open.answered < MAX_OFFSET);
         self.requests.parsed = start.ok_or_else(proxy_protocol::violation)?;
@@ -35,14 +35,15 @@ impl<B: Backend> Connection<B> {
         let (has_commands, is_in_doubt) = (open.setup_bytes > 0, open.doubt.is_some());
         // The log holds only a hash of the token, so that those who read it cannot take the lane.
         let hash = hmac_sha256::Hash::hash(&open.token);
-        let stay = self.stay.insert(Box::new(Stay {
+        self.stay = Some(Box::new(Stay {
             connection,
             lane: LaneId::try_from(&hash[..size_of::<LaneId>()]).expect("the hash is longer"),
             epoch: open.epoch,
             answered: open.answered,
             limit: open.first_limit(),
             is_pinned: false,
-            setup: open.setup.clone(),
+            setup: std::mem::take(&mut open.setup),
+            is_setup_partial: has_commands,
             is_setup_unsent: false,
             applied: BTreeMap::new(),
             waited: open.waited,
@@ -50,6 +51,8 @@ impl<B: Backend> Connection<B> {
             end: None,
             has_ended: false,
         }));
+        self.publish_info_and_charge_memory();
+        let stay = self.stay.as_mut().expect("it was just set");
         match refusal {
             Some(_) if is_in_doubt => Err(stay.end_with(End::Killed)),
             Some(error) => {
@@ -67,11 +70,11 @@ impl<B: Backend> Connection<B> {
         let Some(stay) = &mut self.stay else { return Ok(()) };
         let Some(open) = stay.opening.take() else { return Ok(()) };
         let login = &self.client_session.login;
-        if open.setup.has_login && login.is_anonymous() {
+        if stay.setup.has_login && login.is_anonymous() {
             let is_uninformed = login.access_control.has_never_fetched_users();
             return Err(stay.end_with(if is_uninformed { End::Interrupted } else { End::Killed }));
         }
-        self.requests.transactions.restore(open.setup.modes, &open.setup.watched);
+        self.requests.transactions.restore(stay.setup.modes, &stay.setup.watched);
         // A client's writes are logged only after the reply to its login was acknowledged.
         if let Some(sent) = open.doubt.filter(|_| !login.is_unauthenticated()) {
             let applied = self.fence(open.answered, LogIndex(sent.saturating_sub(1))).await;

@@ -47,7 +47,7 @@ impl<B: Backend> Connection<B> {
             watched: watched.unwrap_or_default(),
             transaction_start: (offset < end).then_some(offset),
         };
-        if setup != stay.setup {
+        if std::mem::take(&mut stay.is_setup_partial) || setup != stay.setup {
             (stay.setup, stay.is_setup_unsent) = (setup, true);
         }
         Ok(())

@@ -2,6 +2,7 @@
 //! settings.
 
 use backup::formats::content::Content;
+use backup::restore::data_directory::OldData;
 use backup::restore::supersede::{self, OldCluster, RestoreContext};
 use client::login;
 use client::url::ClusterAddress;
@@ -9,17 +10,16 @@ use config::Address;
 use config::local_node::LocalNode;
 use config::tls::Mode;
 use console::exit::{self, Failure};
-use messages::ClusterId;
 
 use crate::options;
 
 /// Returns the nodes that the restored cluster is to stop, if `--supersede` was given. `listed` are the
-/// addresses of its hosts, and `cluster` is the one that this host's directory belongs to.
+/// addresses of its hosts, and `old_data` is what the restore replaces on this host.
 pub fn find(
     content: &Content,
     options: &options::Restore,
     listed: impl Iterator<Item = String>,
-    cluster: Option<ClusterId>,
+    old_data: Option<&OldData>,
 ) -> Result<Option<OldCluster>, Failure> {
     if !options.supersede {
         return Ok(None);
@@ -38,6 +38,6 @@ pub fn find(
     login::require_secret();
     let has_credentials = secret.is_some() || node.tls().map_err(wrong)?.peers != Mode::Off;
     let restoring =
-        RestoreContext { listed: listed.collect(), cluster, has_credentials, given: &given };
+        RestoreContext { listed: listed.collect(), old_data, has_credentials, given: &given };
     supersede::find(content, &restoring).map(Some)
 }

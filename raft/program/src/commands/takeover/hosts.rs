@@ -13,10 +13,10 @@ use client::login;
 use console::exit::{self, Failure};
 use console::text;
 use serde::Deserialize;
-use servers::lifecycle::takeover::Request;
-use servers::lifecycle::takeover::command::{Goal, Host};
 use servers::os::clock;
 use states::WallTime;
+use succession::Request;
+use succession::command::{Goal, Host};
 
 /// Timeout for a node's reply. Requests to the hosts of a lost site use up all of it.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -196,12 +196,6 @@ impl Answer {
             Node::Member(state) => state.host(&self.address, self.received, level),
             Node::Empty(state) => Some(state.host(&self.address, self.received)),
         }
-    }
-
-    /// Returns the names and addresses of the node itself, and of the hosts that it knows.
-    pub fn known_addresses(&self) -> impl Iterator<Item = (&str, &String)> {
-        let others = self.neighbours().into_iter().map(|(name, address)| (name.as_str(), address));
-        others.chain([(self.name(), &self.address)])
     }
 
     fn knows(&self, name: &str) -> bool {

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use backup::selection::until::time;
-use messages::{ClusterId, LogPosition};
-use servers::lifecycle::takeover::command::{Host, agreed_clock};
-use servers::lifecycle::takeover::{Plan, Request};
+use messages::{ClusterId, LogPosition, NodeKind};
 use servers::os::clock;
 use states::WallTime;
+use succession::command::{Goal, Host, agreed_clock};
+use succession::{Plan, Request};
 
 use super::hosts::Hosts;
 use super::replacement::Replacement;
@@ -25,6 +25,8 @@ pub enum Consent {
     JoinEmpty(String),
     /// An unfinished takeover, or a successor cluster, is abandoned.
     Abandon,
+    /// The old cluster is chosen again.
+    Resume,
 }
 
 /// Returns what these requests need consent for, each with the lines that explain it.
@@ -32,6 +34,7 @@ pub fn explain(
     orders: &[(String, Request)],
     hosts: &Hosts,
     replacement: Option<&Replacement>,
+    goal: Goal,
 ) -> Vec<(Consent, Vec<String>)> {
     let facts = hosts.facts();
     let explain = |(name, request): &(String, Request)| {
@@ -46,13 +49,30 @@ pub fn explain(
                 (Consent::JoinEmpty(name.clone()), vec![line])
             }
             Request::Join { from, to, votes, .. } => {
-                let part = if *votes { "voter" } else { "standby" };
-                let line = format!(
-                    "node {name} quarantines its files of cluster {:016x}, and joins cluster \
-                     {:016x} as a {part}",
+                let part = match host.kind {
+                    NodeKind::Witness => "its witness",
+                    _ if *votes => "a voter",
+                    _ => "a standby",
+                };
+                let mut lines = vec![format!(
+                    "node {name} gives up the data of cluster {:016x} for that of cluster {:016x}, \
+                     and joins it as {part}. Its old files stay in aside-N",
                     from.0, to.0
+                )];
+                let newest = facts.iter().filter(|it| it.cluster == *to).max_by_key(|it| it.last);
+                lines.push(format!("    given up: {}", describe(host, hosts)));
+                lines.extend(newest.map(|it| {
+                    format!("    kept: {}, at {}", describe(it, hosts), it.contact.client)
+                }));
+                (Consent::Join(name.clone(), *to), lines)
+            }
+            Request::Resume { cluster, .. } if goal == Goal::Resume => {
+                let line = format!(
+                    "cluster {:016x} is chosen to serve. Any cluster that has replaced it stops when \
+                     it hears of that. Until then it may acknowledge writes, which are lost",
+                    cluster.0
                 );
-                (Consent::Join(name.clone(), *to), vec![line])
+                (Consent::Resume, vec![describe(host, hosts), line])
             }
             Request::Return { .. } | Request::Withdraw { .. } | Request::Resume { .. } => {
                 let line = "the nodes abandon the earlier takeover, and keep or restore the data \
@@ -101,8 +121,7 @@ fn explain_replacement(plan: &Plan, hosts: &Hosts, replacement: &Replacement) ->
     let taking_part = Vec::from_iter(facts.iter().filter(|host| names.contains(host.name())));
     let mut lines = Vec::from_iter(taking_part.iter().map(|host| describe(host, hosts)));
     let (moment, from) = (time(replacement.moment), replacement.source.cluster);
-    let is_related =
-        |host: &&Host| !host.is_empty && (host.cluster == from || host.superseded.contains(&from));
+    let is_related = |host: &&Host| host.lineage.clusters().any(|known| known == from);
     lines.push(match taking_part.iter().find(|host| !host.is_empty) {
         _ if plan.continues_log() => format!(
             "the new cluster has the writes up to {moment}. Acknowledged writes that only the lost \
@@ -119,12 +138,45 @@ fn explain_replacement(plan: &Plan, hosts: &Hosts, replacement: &Replacement) ->
             host.cluster.0
         ),
     });
+    if !plan.continues_log() {
+        let old = taking_part.iter().filter(|host| !host.is_empty).map(|host| host.cluster);
+        let source = (from, plan.lineage().predecessors.contains(&from));
+        let stops_source = replacement.source.superseded.is_some();
+        lines.push(describe_effect(&old.collect(), source, stops_source));
+    }
     lines.extend(replacement.users.as_ref().map(|users| users.text.to_owned()));
     lines.push(
         "keys whose TTL has passed since then expire. Each node keeps its old files in aside-N"
             .to_owned(),
     );
     lines
+}
+
+/// Says which clusters a restore stops. `replaced` are those of the data directories. The source's
+/// cluster comes with whether the restored one continues its service.
+pub fn describe_effect(
+    replaced: &BTreeSet<ClusterId>,
+    (source, continues): (ClusterId, bool),
+    supersedes: bool,
+) -> String {
+    let ids = list(&replaced.iter().map(|it| format!("{:016x}", it.0)).collect());
+    let of_source = match source {
+        ClusterId(0) => String::new(), // a file of Redis
+        ClusterId(id) => format!(
+            ". If the source's cluster {id:016x} runs elsewhere, both will serve; --supersede would stop it"
+        ),
+    };
+    match (supersedes, replaced.is_empty()) {
+        (true, _) => format!(
+            "cluster {:016x} will stop, and so will any that has replaced it, wherever they hear of the restored one",
+            source.0
+        ),
+        (false, true) => format!("this is a copy, so no cluster will stop{of_source}"),
+        (false, false) if continues => {
+            format!("cluster {ids} will stop, and the restored one takes its place")
+        }
+        (false, false) => format!("cluster {ids} will stop, but no other{of_source}"),
+    }
 }
 
 /// Returns the time of a node's last entry, in microseconds since 1970.
@@ -177,9 +229,8 @@ fn explain_takeover(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
         ));
     }
     lines.push(
-        "the old voters keep serving until they reach the new cluster, and stop only if they have \
-         a cluster.secret or peer TLS: keep them shut down, or keep clients away from them"
-            .to_owned(),
+        format!("cluster {:016x} will stop. Its voters keep serving until they reach the new cluster, and stop only if they have \
+         a cluster.secret or peer TLS: keep them shut down, or keep clients away from them", plan.from.0),
     );
     lines
 }

@@ -1,6 +1,5 @@
 //! The state with which `raft restore --cluster` or `raft recover` replaces a cluster.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
 
@@ -13,8 +12,8 @@ use backup::restore::{archive_end, upload};
 use backup::selection::until::Until;
 use console::exit::{self, Failure};
 use console::{print, text};
-use servers::lifecycle::takeover::command::{HeldState, Host};
 use states::WallTime;
+use succession::command::{HeldState, Host};
 
 use super::hosts::Hosts;
 use super::{transfer, users};
@@ -26,8 +25,6 @@ pub struct Restored {
     pub has_wanted_users: bool,
     /// The cluster to stop, for `--supersede`.
     pub old: Option<OldCluster>,
-    /// The addresses that the source records, if the restore must look for bystanders.
-    pub recorded: Option<BTreeSet<String>>,
 }
 
 /// A state that is ready to be sent.
@@ -52,16 +49,15 @@ impl Replacement {
 
     /// Prepares a restore. The named nodes know the users of the running cluster.
     pub fn from_restored(
-        Restored { mut content, has_wanted_users, old, .. }: Restored,
+        Restored { mut content, has_wanted_users, old }: Restored,
         names: &[String],
         hosts: &Hosts,
     ) -> Result<Replacement, Failure> {
         let users = Some(users::choose(&mut content, has_wanted_users, names, hosts)?);
         let mut replacement = Replacement { users, ..Replacement::of(content)? };
         if let Some(old) = old {
-            (replacement.source.supersedes, replacement.source.old_hosts) =
-                (old.clusters, old.hosts);
-            replacement.source.inherited.clear();
+            (replacement.source.superseded, replacement.source.old_hosts) =
+                (Some(old.lineage), old.hosts);
         }
         Ok(replacement)
     }

@@ -15,9 +15,9 @@ use client::Client;
 use console::progress::Progress;
 use console::text;
 use console::units::rounded_size;
-use servers::lifecycle::takeover::command::HeldState;
 use servers::storage;
 use store::users::Users;
+use succession::command::HeldState;
 
 use super::hosts::{Answer, Hosts};
 

@@ -15,6 +15,7 @@ use messages::{ClusterId, Level};
 use redis_server::hash_password;
 use store::export;
 use store::users::{DEFAULT_NAME, UserId, Users};
+use succession::Lineage;
 
 use super::hosts::Hosts;
 use super::transfer;
@@ -29,7 +30,7 @@ pub struct EffectOnUsers {
 
 /// The users of the running cluster.
 struct Current {
-    cluster: ClusterId,
+    lineage: Lineage,
     level: Level,
     users: Users,
 }
@@ -54,7 +55,13 @@ pub fn choose(
         fetched => fetched?,
     };
     match current {
-        Some(it) if has_newer_users(content, it.cluster, &it.users) => {}
+        Some(it) if has_newer_users(content, it.lineage.cluster, &it.users) => {}
+        Some(it) if !wants_source && !omits_users && has_missed_changes(content, &it) => {
+            let text = "the source has changes to the users that this cluster has missed, so a user \
+                 that it has deleted may still exist here. To get the source's users, add \
+                 --with-users. To keep the present ones, add --keys '*'";
+            return Err(refusal(exit::FAILED, text));
+        }
         // A cluster that new hosts have just bootstrapped has no users that are worth keeping.
         Some(it) if !wants_source && !it.users.are_initial() => {
             content.replace_users(it.users, it.level);
@@ -109,8 +116,7 @@ pub fn refuse_outdated_users(
     }
     for node in &hosts.answers {
         let Some(host) = node.host(None).filter(|host| !host.is_empty) else { continue };
-        let is_of_source =
-            host.cluster == content.cluster || host.superseded.contains(&content.cluster);
+        let is_of_source = host.lineage.clusters().any(|known| known == content.cluster);
         if (is_of_source || listed.contains(&node.address))
             && let Ok(Some(users)) = transfer::users(node)
         {
@@ -143,15 +149,30 @@ fn fetch(names: &[String], hosts: &Hosts) -> Result<Option<Current>, Failure> {
     }
     let newest = all.into_iter().max_by_key(|it| (it.acl_version(), it.version()));
     let level = level.map_or(Level::FIRST, Level);
-    Ok(newest.zip(facts.first()).map(|(users, it)| Current { cluster: it.cluster, level, users }))
+    Ok(newest.zip(facts.first()).map(|(users, it)| Current {
+        lineage: it.lineage.clone(),
+        level,
+        users,
+    }))
 }
 
 /// Returns whether the content has seen changes that these users of `cluster` lack, as an archive
 /// has if only an outdated node survives.
 fn has_newer_users(content: &Content, cluster: ClusterId, users: &Users) -> bool {
     let source = export::users(&content.replicated.0);
-    let is_successor = !source.are_initial() && content.meta.roles.superseded.contains(&cluster);
+    let is_successor =
+        !source.are_initial() && content.meta.roles.predecessors().contains(&cluster);
     (content.cluster == cluster || is_successor) && source.acl_version() > users.acl_version()
+}
+
+/// Returns whether the content is of a predecessor, whose users were changed after the running cluster
+/// got its state from it. The running cluster may have changed its own too, so neither is newer.
+fn has_missed_changes(content: &Content, current: &Current) -> bool {
+    let source = export::users(&content.replicated.0);
+    current.lineage.predecessors.contains(&content.cluster)
+        && !current.users.are_initial()
+        && source.acl_version() >= current.users.acl_version()
+        && !are_same(source, &current.users)
 }
 
 /// Returns whether this process could still log in with these users. The password with which it

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use admin::protocol::takeover::{Recorded, arguments};
 use messages::LogPosition;
-use servers::lifecycle::takeover::command::{Command, Goal, HeldState, Host, Role, Step};
-use servers::lifecycle::takeover::{Plan, Upload};
+use succession::command::{Command, Goal, HeldState, Host, Role, Step};
+use succession::{Plan, Upload};
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn standbys() -> Vec<Host> {
     let host = |contact: &Contact| Host {
         contact: contact.clone(),
         cluster: CLUSTER,
-        superseded: BTreeSet::new(),
+        lineage: Lineage::first(CLUSTER),
         last: LAST,
         takeover_state: TakeoverState::default(),
         members: members.map(|(name, role)| (name.to_owned(), role)).into(),
@@ -35,8 +35,14 @@ fn standbys() -> Vec<Host> {
     report(A).members[1..].iter().map(host).collect()
 }
 
+const NOW: states::WallTime = states::WallTime(1 << 50);
+
+fn begin(goal: Goal, without: BTreeSet<String>, hosts: &[Host]) -> Result<Command, String> {
+    Command::new(goal, without, hosts, [].into(), NOW)
+}
+
 fn force(hosts: &[Host]) -> Step {
-    Command::new(Goal::Force, BTreeSet::new(), hosts).expect("a cluster").next(hosts)
+    begin(Goal::Force, BTreeSet::new(), hosts).expect("a cluster").next(hosts)
 }
 
 #[test]
@@ -66,10 +72,17 @@ fn a_takeover_that_would_fail_or_do_harm_is_refused_with_its_cause() {
 }
 
 #[test]
-fn resuming_is_not_done_while_a_silent_voter_may_know_a_successor() {
-    let hosts = standbys();
-    let step = Command::new(Goal::Resume, BTreeSet::new(), &hosts).expect("a cluster").next(&hosts);
-    assert!(matches!(&step, Step::Blocked(why) if why.contains("and may have: a.")), "{step:?}");
+fn resuming_outranks_the_clock_and_all_that_the_nodes_know() {
+    for (known, expected) in [(0, NOW.0), (2 * NOW.0, 2 * NOW.0 + 1)] {
+        let mut hosts = standbys();
+        hosts[1].takeover_state.withdrawn_epoch = known;
+        let Step::Order(orders) = first_step(Goal::Resume, &[], &hosts) else { panic!("no order") };
+        let resume = Request::Resume {
+            cluster: CLUSTER,
+            mandate: chosen(CLUSTER, CLUSTER, expected).mandate,
+        };
+        assert_eq!(orders, ["b", "c"].map(|name| (name.to_owned(), resume.clone())));
+    }
 }
 
 #[test]
@@ -84,18 +97,22 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
         learners: plan.voters.clone(),
         witnesses: ["c".to_owned()].into(),
         old_hosts: ["a:1".to_owned()].into(),
-        inherited: pairs(&[(4, 5)]),
     };
+    let mandate = plan.mandate.unwrap();
     let requests = [
         Request::Prepare(plan.clone()),
         Request::Prepare(Plan { upload: Some(upload), ..plan.clone() }),
-        Request::Yield { cluster: from, successor: to },
+        Request::Yield { cluster: from, mandate, hosts: hosts.clone() },
+        Request::Yield {
+            cluster: from,
+            mandate: chosen(to, ClusterId(0), 0).mandate,
+            hosts: Vec::new(),
+        },
         Request::Enter { from, to },
         Request::Withdraw { from, to },
         Request::Return { cluster: to, is_void: true },
         Request::Return { cluster: to, is_void: false },
-        Request::Resume { cluster: from, abandoned: [].into() },
-        Request::Resume { cluster: from, abandoned: [to].into() },
+        Request::Resume { cluster: mandate.cluster, mandate },
         Request::Join { from, to, votes: true, up_to: Some(LAST), hosts: hosts.clone() },
         Request::Join { from, to, votes: false, up_to: None, hosts: hosts.clone() },
     ];
@@ -111,7 +128,7 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
     {
         let (left_at, hosts) = (Some(LogPosition::ZERO), hosts.clone());
         let takeover_state = TakeoverState {
-            stop: Some(Stop { cluster: from, successor: Some(to), is_for_rival: true }),
+            stop: Some(Stop { cluster: from, successor: Some(to) }),
             succession: Some(Succession { from, to, votes: true, stage, left_at, hosts }),
             withdrawn: [to].into(),
             abandoned: [(from, to)].into(),
@@ -120,7 +137,8 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
             agreed: Some(from),
             plan: Some(plan.clone()),
             unconfirmed: Some(to),
-            inherited: pairs(&[(4, 5)]),
+            mandate,
+            withdrawn_epoch: 3,
         };
         let json = serde_json::to_string(&Recorded::from(takeover_state.clone())).unwrap();
         assert_eq!(
@@ -148,7 +166,7 @@ fn a_recovery_waits_for_a_leader_that_has_just_lost_its_majority() {
     };
     for (second, waits) in [(empty, true), (readmitted, true), (intact, false)] {
         let hosts = Vec::from_iter(report(A).members.iter().zip([intact, second, empty]).map(host));
-        let step = Command::new(Goal::Recover, BTreeSet::new(), &hosts).unwrap().next(&hosts);
+        let step = begin(Goal::Recover, BTreeSet::new(), &hosts).unwrap().next(&hosts);
         match step {
             Step::Wait(_) => assert!(waits),
             Step::Blocked(why) => assert!(!waits && why.contains("nothing to recover"), "{why}"),
@@ -163,7 +181,7 @@ fn a_restore_asks_for_the_users_and_then_checks_the_memory_of_each_data_node() {
     for host in &mut hosts {
         (host.uploads, host.capacity) = (Some(BTreeSet::new()), Some(10 << 20));
     }
-    let mut command = Command::new(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
+    let mut command = begin(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
     assert_eq!(command.next(&hosts), Step::Read(vec!["b".to_owned(), "c".to_owned()]));
     command.set_source(HeldState { needed_capacity: 10 << 20, ..HeldState::default() });
     assert!(matches!(command.next(&hosts), Step::Upload(..)));
@@ -182,7 +200,7 @@ fn a_recovery_checks_the_memory_of_only_those_nodes_that_lack_the_recovered_log(
         let mut hosts = standbys();
         hosts.iter_mut().for_each(|host| host.uploads = Some(BTreeSet::new()));
         (hosts[1].last, hosts[1].capacity) = (last, Some(1));
-        let mut command = Command::new(Goal::Recover, ["a".to_owned()].into(), &hosts).unwrap();
+        let mut command = begin(Goal::Recover, ["a".to_owned()].into(), &hosts).unwrap();
         let read_at = Some((CLUSTER, LAST));
         command.set_source(HeldState { read_at, needed_capacity: 2, ..HeldState::default() });
         match command.next(&hosts) {
@@ -193,58 +211,23 @@ fn a_recovery_checks_the_memory_of_only_those_nodes_that_lack_the_recovered_log(
 }
 
 #[test]
-fn a_restore_inherits_the_clusters_whose_place_neither_it_nor_its_hosts_have_taken() {
-    // What the source passes on, and whether the operator has added `--supersede`. Then what the
-    // hosts have superseded and inherited, and what the successor inherits.
-    let cases: [(Pairs, bool, Ids, Pairs, Pairs); 6] = [
-        (&[(101, 100)], false, &[], &[], &[(101, 100)]),
-        (&[(101, 100)], true, &[], &[], &[]),
-        (&[(101, 100)], false, &[101], &[], &[]),
-        (&[(101, 100)], false, &[101, 102], &[(101, 99)], &[(101, 99), (101, 100)]),
-        (&[], false, &[101], &[(101, 99)], &[(101, 99)]),
-        (&[], true, &[100], &[(100, 99)], &[]),
-    ];
-    for case @ (of_source, is_superseding, of_hosts, inherited, expected) in cases {
+fn a_node_rejoins_only_the_cluster_that_was_chosen_last() {
+    for (own_epoch, service, joins) in
+        [(0, CLUSTER, true), (6, CLUSTER, false), (0, ClusterId(9), false)]
+    {
         let mut hosts = standbys();
-        for host in &mut hosts {
-            (host.superseded, host.uploads) = (set(of_hosts), Some(BTreeSet::new()));
-            host.inherited = pairs(inherited);
-        }
-        let mut command = Command::new(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
-        let (cluster, mut inherited) = (ClusterId(100), pairs(of_source));
-        let mut supersedes = BTreeSet::from_iter(inherited.iter().map(|it| it.old));
-        if is_superseding {
-            supersedes.insert(cluster);
-            inherited.clear();
-        }
-        command.set_source(HeldState { cluster, supersedes, inherited, ..HeldState::default() });
-        let Step::Upload(plan, _) = command.next(&hosts) else { panic!("no plan") };
-        assert!(pairs(expected).iter().all(|it| plan.replaces.contains(&it.old)));
-        assert_eq!(plan.upload.unwrap().inherited, pairs(expected), "{case:?}");
-    }
-}
-
-#[test]
-fn no_node_rejoins_a_copy_of_a_successor_that_it_has_abandoned() {
-    for (successor, joins) in [(ClusterId(108), true), (ClusterId(109), false)] {
-        let mut hosts = standbys();
-        hosts[0] = Host {
-            cluster: SUCCESSOR,
-            superseded: [CLUSTER].into(),
-            inherited: [Supersession { old: CLUSTER, successor }].into(),
-            serves: true,
-            ..hosts[0].clone()
-        };
-        hosts[1].takeover_state.abandoned = [(CLUSTER, ClusterId(109))].into();
-        let step = first_step(Goal::Rejoin, &[], &hosts);
-        assert_eq!(matches!(step, Step::Order(_)), joins, "{step:?}");
+        let lineage = chosen(SUCCESSOR, service, 5);
+        hosts[0] = Host { cluster: SUCCESSOR, lineage, serves: true, ..hosts[0].clone() };
+        hosts[1].lineage = chosen(CLUSTER, CLUSTER, own_epoch);
+        let step = begin(Goal::Rejoin, [].into(), &hosts).map(|mut it| it.next(&hosts));
+        assert_eq!(matches!(step, Ok(Step::Order(_))), joins, "{step:?}");
     }
 }
 
 #[test]
 fn a_refusal_names_all_hosts_that_do_not_report_their_state() {
     let (hosts, frozen) = (standbys(), ["x", "y"].map(|it| (it.to_owned(), String::new())));
-    let command = Command::with_unreadable(Goal::Force, BTreeSet::new(), &hosts, frozen.into());
+    let command = Command::new(Goal::Force, BTreeSet::new(), &hosts, frozen.into(), NOW);
     let step = command.unwrap().next(&hosts);
     let options = "add --without x --without y";
     assert!(matches!(&step, Step::Unanswered(why) if why.ends_with(options)), "{step:?}");
@@ -252,7 +235,7 @@ fn a_refusal_names_all_hosts_that_do_not_report_their_state() {
 
 fn first_step(goal: Goal, without: &[&str], hosts: &[Host]) -> Step {
     let without = without.iter().map(|name| name.to_string()).collect();
-    Command::new(goal, without, hosts).expect("a cluster").next(hosts)
+    begin(goal, without, hosts).expect("a cluster").next(hosts)
 }
 
 #[test]
@@ -296,7 +279,7 @@ fn a_forced_takeover_is_refused_while_the_first_site_may_work_or_has_newer_write
 #[test]
 fn no_command_passes_over_a_running_host_unless_that_is_left_out() {
     let mut hosts = standbys();
-    (hosts[0].serves, hosts[0].superseded) = (true, [ClusterId(6)].into());
+    (hosts[0].serves, hosts[0].lineage) = (true, chosen(CLUSTER, ClusterId(6), 1));
     let goals =
         [Goal::Force, Goal::Cancel, Goal::Rejoin, Goal::Resume, Goal::Restore, Goal::Recover];
     // Node c also answers at another address.
@@ -310,8 +293,7 @@ fn no_command_passes_over_a_running_host_unless_that_is_left_out() {
         for (name, without, refuses) in cases {
             let without = without.into_iter().map(str::to_owned).collect();
             let unreadable = [(name.to_owned(), "DENIED".to_owned())].into();
-            let step =
-                Command::with_unreadable(goal, without, &hosts, unreadable).unwrap().next(&hosts);
+            let step = Command::new(goal, without, &hosts, unreadable, NOW).unwrap().next(&hosts);
             let has_refused = matches!(&step, Step::Unanswered(why) if why.contains("DENIED"));
             assert_eq!(has_refused, refuses, "{goal:?} {name}: {step:?}");
         }
@@ -339,7 +321,7 @@ fn a_restore_without_the_voters_lets_the_whole_second_site_vote() {
     for kinds in [[NodeKind::Data, NodeKind::Standby], [NodeKind::Standby; 2], [NodeKind::Data; 2]]
     {
         hosts.iter_mut().zip(kinds).for_each(|(host, kind)| host.kind = kind);
-        let mut command = Command::new(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
+        let mut command = begin(Goal::Restore, ["a".to_owned()].into(), &hosts).unwrap();
         command.set_source(HeldState { cluster: CLUSTER, ..HeldState::default() });
         let Step::Upload(plan, _) = command.next(&hosts) else { panic!("no plan") };
         assert_eq!(Vec::from_iter(plan.voters.iter().map(|it| &*it.name)), ["b", "c"]);
@@ -352,7 +334,7 @@ fn a_node_that_is_too_old_for_the_successor_does_not_rejoin() {
         let mut hosts = standbys();
         hosts[0] = Host {
             cluster: SUCCESSOR,
-            superseded: [CLUSTER].into(),
+            lineage: chosen(SUCCESSOR, CLUSTER, 5),
             serves: true,
             ..hosts[0].clone()
         };

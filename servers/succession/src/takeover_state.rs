@@ -1,15 +1,16 @@
 //! The takeover state that a data directory stores, and how an operator's requests change it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use messages::{ClusterId, LogIndex, LogPosition, NodeId, Sites, Supersession};
+use messages::{ClusterId, LogIndex, LogPosition, Mandate, Sites};
 
-use super::{Plan, Upload};
-use crate::storage::Identity;
+use crate::{Lineage, Plan, Upload};
 
 /// The state of takeovers and restores that a data directory stores next to the node's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TakeoverState {
+    /// The latest mandate that the node has been given or has heard of, if its epoch is above 0.
+    pub mandate: Mandate,
     /// Set if the node has stopped taking part in its cluster, with the reason.
     pub stop: Option<Stop>,
     /// The node's last move to another cluster. It is kept afterwards, and overrides a pinned id.
@@ -19,21 +20,19 @@ pub struct TakeoverState {
     /// The successors of plans that the node has given up without storing any of their entries. It
     /// never accepts these plans again, so a plan that a majority has given up can commit nothing.
     pub withdrawn: BTreeSet<ClusterId>,
-    /// Pairs of a cluster that an operator has kept, and a cluster that was abandoned in its
-    /// favour.
+    /// The highest epoch of those plans.
+    pub withdrawn_epoch: u64,
+    /// Pairs of a cluster, and a [predecessor](Lineage::predecessors) that its log may not name.
     pub abandoned: BTreeSet<(ClusterId, ClusterId)>,
     /// The sites, if version 0.5.0 has recorded them here instead of in the log.
     pub unlogged_sites: Sites,
-    /// The addresses at which nodes of a superseded cluster may still serve.
+    /// The addresses of hosts that are no members, but may have a directory of this service.
     pub old_hosts: BTreeSet<String>,
     /// The cluster that this standby has agreed to restore. It joins no other.
     pub agreed: Option<ClusterId>,
     /// The node's cluster, if that was restored without asking the other listed hosts, and they
     /// have not answered since. They may have restored clusters of their own.
     pub unconfirmed: Option<ClusterId>,
-    /// What a restore [inherits](messages::MemberRoles::inherited) from its source, and from the
-    /// directories that it replaces. It is needed until the node has the cluster's first snapshot.
-    pub inherited: BTreeSet<Supersession>,
 }
 
 /// Records that a node ignores the other members of its cluster, but keeps its files.
@@ -43,9 +42,6 @@ pub struct Stop {
     pub cluster: ClusterId,
     /// The cluster that serves instead; `None` while a forced takeover is being prepared.
     pub successor: Option<ClusterId>,
-    /// Whether the successor is a rival rather than a descendant of this cluster. Only an operator
-    /// can end such a stop.
-    pub is_for_rival: bool,
 }
 
 /// Records a node's move from one cluster to another.
@@ -84,6 +80,7 @@ pub enum Stage {
 /// A step that an operator asks of a node. Each names the cluster that the node must be in.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the fields are described with their variants")]
+#[expect(clippy::large_enum_variant, reason = "a command sends few requests")]
 pub enum Request {
     /// Stop following, and accept a plan.
     Prepare(Plan),
@@ -102,10 +99,10 @@ pub enum Request {
     /// Go back to the previous cluster. A node that has entries of `cluster` does so only if
     /// `is_void` says that none was committed, or that the operator has abandoned them.
     Return { cluster: ClusterId, is_void: bool },
-    /// Take part in the cluster again, and never stop for the `abandoned` ones.
-    Resume { cluster: ClusterId, abandoned: BTreeSet<ClusterId> },
-    /// Stop serving, since a successor has superseded the cluster. Sent by the successor itself.
-    Yield { cluster: ClusterId, successor: ClusterId },
+    /// Take part in the cluster again, under this mandate.
+    Resume { cluster: ClusterId, mandate: Mandate },
+    /// Learn a mandate from a node of another cluster of the service, which runs at these addresses.
+    Yield { cluster: ClusterId, mandate: Mandate, hosts: Vec<String> },
 }
 
 impl Request {
@@ -127,8 +124,8 @@ impl Request {
 pub struct Receiver<'a> {
     /// The node's name.
     pub name: &'a str,
-    /// The node's cluster, or its bootstrap ticket if the directory is empty.
-    pub cluster: ClusterId,
+    /// The node's lineage. If the directory is empty, its bootstrap ticket stands for the cluster.
+    pub lineage: Lineage,
     /// The node's last log position, or `None` if its directory is empty.
     pub last: Option<LogPosition>,
     /// Whether the node knows a leader.
@@ -144,11 +141,11 @@ pub struct Receiver<'a> {
 /// What to do with the files of a node that moves to another cluster. Safe to repeat after a crash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Move {
-    /// Quarantine the files, and create this identity with the plan's upload, or else with the
-    /// state that the node had in the given cluster.
-    Found(ClusterId, Identity),
-    /// Quarantine the files, and create this identity with an empty log.
-    Enter(Identity),
+    /// Quarantine the files, and create a directory in the successor. It begins with the plan's
+    /// upload, or else with the state that the node had in the given cluster.
+    Found(ClusterId),
+    /// Quarantine the files, and create a directory in the successor, with an empty log.
+    Enter,
     /// Only quarantine the files.
     Quarantine,
     /// Quarantine the files, and bring back the files that the node had in this cluster.
@@ -184,18 +181,6 @@ impl TakeoverState {
         self.abandoned.iter().filter(move |(kept, _)| *kept == cluster).map(|(_, other)| *other)
     }
 
-    /// Returns the clusters that are known here to have given way to `cluster`, even before the
-    /// node has that cluster's first snapshot.
-    pub fn superseded_by(&self, cluster: ClusterId) -> BTreeSet<ClusterId> {
-        let mut superseded = BTreeSet::from_iter(self.inherited.iter().map(|it| it.old));
-        superseded.extend(self.abandoned_for(cluster));
-        if let Some(plan) = self.plan.as_ref().filter(|plan| plan.to == cluster) {
-            superseded.extend(&plan.replaces);
-            superseded.extend(plan.upload.is_none().then_some(plan.from));
-        }
-        superseded
-    }
-
     /// Returns whether a node of this cluster must ignore the others: it has stopped, or is
     /// leaving.
     pub fn detaches(&self, cluster: ClusterId) -> bool {
@@ -224,7 +209,7 @@ impl TakeoverState {
         request: Request,
         own: &Receiver,
     ) -> Result<TakeoverState, &'static str> {
-        let cluster = own.cluster;
+        let cluster = own.lineage.cluster;
         if request.cluster() != cluster {
             return Err("this node belongs to another cluster");
         }
@@ -247,15 +232,22 @@ impl TakeoverState {
                     succession.votes = !plan.sites[1].contains(own.name);
                     succession.left_at = None;
                     next.old_hosts.extend(upload.old_hosts.iter().cloned());
-                    next.inherited.clone_from(&upload.inherited);
                 } else if last > plan.last || (plan.is_founded_by(own.name) && last != plan.last) {
                     return Err("this node's log has changed since the plan was made");
                 }
+                // The command of version 0.6.0 plans no mandate.
+                let known = own.lineage.mandate;
+                let following = Mandate { epoch: known.epoch + 1, cluster: to, ..known };
+                let mandate = plan.mandate.unwrap_or(following);
+                if own.last.is_some() && mandate < known && known.cluster != to {
+                    return Err(OTHER_PLAN);
+                }
+                if plan.upload.is_some() {
+                    next.mandate = mandate;
+                }
+                next.plan = Some(Plan { mandate: Some(mandate), ..plan.clone() });
                 (next.succession, next.stop) = (Some(succession), None);
                 next.unlogged_sites = Sites::default();
-            }
-            Request::Join { .. } if own.is_witness && own.last.is_some() => {
-                return Err("this node is a witness");
             }
             Request::Join { up_to: Some(up_to), .. } if own.last > Some(up_to) => {
                 return Err("this node has writes that the new cluster lacks");
@@ -264,7 +256,6 @@ impl TakeoverState {
                 next.succession = Some(leave(to, votes, Stage::Joining, hosts)?);
                 next.withdraw(cluster);
                 (next.stop, next.plan) = (None, None);
-                next.inherited.clear();
             }
             Request::Withdraw { to, .. } if accepted.is_some_and(|plan| plan.to == to) => {
                 next.withdraw(cluster);
@@ -281,50 +272,67 @@ impl TakeoverState {
             Request::Resume { .. } if accepted.is_some() => {
                 return Err("a forced takeover has begun meanwhile");
             }
-            Request::Resume { abandoned, .. } => {
-                if self.successor_of(cluster).is_some_and(|it| !abandoned.contains(&it)) {
-                    return Err("this node has found a successor meanwhile");
+            Request::Resume { mandate, .. } => {
+                if own.lineage.successor().is_some() && mandate <= own.lineage.mandate {
+                    return Err("this node has heard of a later choice meanwhile");
                 }
-                next.withdraw(cluster);
-                next.abandoned.extend(abandoned.into_iter().map(|other| (cluster, other)));
-                next.stop = None;
+                // Version 0.6.0 stops only for a cluster that names it.
+                let given_up = self.withdrawn.iter().copied().chain(own.lineage.successor());
+                let given_up = given_up.filter(|_| mandate > own.lineage.mandate);
+                next.abandoned.extend(given_up.map(|other| (cluster, other)));
+                (next.mandate, next.stop) = (mandate.max(own.lineage.mandate), None);
             }
-            Request::Yield { successor, .. } => return Ok(self.after_proof(cluster, successor)),
+            Request::Yield { mandate, hosts, .. } => {
+                next = self.after_notice(&own.lineage, mandate);
+                next.old_hosts.extend(hosts);
+            }
         }
         Ok(next)
     }
 
     fn accept(&mut self, plan: Plan, own: &Receiver) -> Result<(), &'static str> {
-        if plan.identity(own.name).is_none() || own.is_witness != plan.is_witness(own.name) {
+        let cluster = own.lineage.cluster;
+        if !plan.names().contains(own.name) || own.is_witness != plan.is_witness(own.name) {
             return Err("this node has no part in the plan");
         }
         let lacks = |upload: &Upload| !own.is_witness && !own.uploads.contains(&upload.state);
         if plan.upload.as_ref().map_or(own.last.is_none(), lacks) {
             return Err("this node lacks the state for the plan");
         }
-        if self.accepted_plan(own.cluster).is_none_or(|accepted| accepted.to != plan.to) {
-            self.withdraw(own.cluster);
+        if self.accepted_plan(cluster).is_none_or(|accepted| accepted.to != plan.to) {
+            self.withdraw(cluster);
         }
         // Otherwise the successors of an earlier plan and of this one could both serve later.
         if !self.withdrawn.is_subset(&plan.replaces) {
             return Err(OTHER_PLAN);
         }
-        let frozen = Stop { cluster: own.cluster, successor: None, is_for_rival: false };
-        self.stop = self.stop_of(own.cluster).or(Some(frozen));
+        // The last plan may be the only record of this cluster's mandate.
+        let last = self.plan.as_ref().filter(|last| last.to == cluster);
+        self.mandate = self.mandate.max(last.and_then(|last| last.mandate).unwrap_or_default());
+        self.stop = self.stop_of(cluster).or(Some(Stop { cluster, successor: None }));
         self.plan = Some(plan);
         Ok(())
     }
 
     /// Gives up the plan that a node of this cluster has accepted, if there is one.
-    pub(super) fn withdraw(&mut self, cluster: ClusterId) {
-        self.withdrawn.extend(self.plan.take_if(|plan| plan.from == cluster).map(|plan| plan.to));
+    pub(crate) fn withdraw(&mut self, cluster: ClusterId) {
+        let plan = self.plan.take_if(|plan| plan.from == cluster);
+        self.give_up(plan);
+    }
+
+    fn give_up(&mut self, plan: Option<Plan>) {
+        let Some(plan) = plan else { return };
+        self.withdrawn.insert(plan.to);
+        self.withdrawn_epoch = self.withdrawn_epoch.max(plan.epoch());
     }
 
     /// Reverses the last move. The node will be stopped in its earlier cluster.
     fn reverse_last_move(&mut self, successor: Option<ClusterId>) {
         let Some(Succession { from, to, hosts, .. }) = self.succession.take() else { return };
-        self.withdrawn.extend(self.plan.take().filter(|plan| plan.to == to).map(|plan| plan.to));
-        self.stop = Some(Stop { cluster: from, successor, is_for_rival: false });
+        let plan = self.plan.take().filter(|plan| plan.to == to);
+        self.give_up(plan);
+        let heard = Some(self.mandate.cluster).filter(|it| self.mandate.epoch > 0 && *it != from);
+        self.stop = Some(Stop { cluster: from, successor: heard.or(successor) });
         let (votes, stage, left_at) = (false, Stage::Returning, None);
         self.succession = Some(Succession { from: to, to: from, votes, stage, left_at, hosts });
     }
@@ -340,16 +348,8 @@ impl TakeoverState {
         let work = match stage {
             Stage::Entering => {
                 let plan = self.plan.as_ref().filter(|plan| plan.to == to);
-                Some(match plan.and_then(|plan| plan.identity(name)) {
-                    Some(identity) if identity.joined => Move::Enter(identity),
-                    Some(identity) => Move::Found(from, identity),
-                    // Version 0.4.0 left such a state without a plan, for a successor of one voter.
-                    None => {
-                        let node = NodeId(!to.0);
-                        let members = BTreeMap::from([(node, name.to_owned())]);
-                        Move::Found(from, Identity { cluster: to, node, members, joined: false })
-                    }
-                })
+                let has_state = plan.is_none_or(|plan| plan.gives_state_to(name));
+                Some(if has_state { Move::Found(from) } else { Move::Enter })
             }
             Stage::Joining | Stage::Settled => {
                 succession.stage = Stage::Joining;

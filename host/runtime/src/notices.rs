@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use admin::client::dialer;
-use messages::ClusterId;
-use servers::lifecycle::Lineage;
+use messages::Mandate;
+use servers::lifecycle::Notices;
 use servers::os::log;
+use succession::Lineage;
 use tls::{Keyring, NodeTls};
 
 use crate::security::Successions;
@@ -20,10 +21,10 @@ const FILE: &str = ".succession-keys";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Successions for NodeTls {
-    fn announce(&self, data: &Path, Lineage { cluster, superseded }: &Lineage) {
+    fn announce(&self, data: &Path, Notices { cluster, audience, mandate }: &Notices) {
         let stored = fs::read(data.join(FILE)).ok().and_then(|bytes| Keyring::read(&bytes));
         let mut keyring = stored.clone().unwrap_or_else(Keyring::generate);
-        NodeTls::announce(self, &mut keyring, *cluster, superseded);
+        NodeTls::announce(self, &mut keyring, *cluster, audience, *mandate);
         // A node with a full disk must keep running. The next call tries again.
         if stored.as_ref() != Some(&keyring)
             && let Err(error) = takeover::replace_file(data, FILE, &keyring.bytes())
@@ -32,9 +33,11 @@ impl Successions for NodeTls {
         }
     }
 
-    fn find(&self, name: &str, peer: &str, own: ClusterId) -> Option<ClusterId> {
-        let socket = dialer::connect(peer, TIMEOUT).ok()?;
-        dialer::set_timeout(&socket, TIMEOUT).ok()?;
-        self.ask_for_successor(socket, name, own)
+    fn find(&self, name: &str, peer: &str, own: &Lineage) -> Option<Mandate> {
+        let connect = || {
+            let socket = dialer::connect(peer, TIMEOUT).ok()?;
+            dialer::set_timeout(&socket, TIMEOUT).ok().map(|()| socket)
+        };
+        self.ask_for_mandate(connect, name, [own.cluster, own.mandate.service])
     }
 }

@@ -4,13 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, NodeKind, Supersession};
+use messages::{ClusterId, NodeKind};
 
 use super::liveness::followed_leader;
-use super::rejoin::replaces;
 use super::view::{Decision, View};
 use super::{Goal, HeldState, Host, Role, Step, check_memory, join_names, request_step, roles};
-use crate::lifecycle::takeover::{Plan, Request, Upload};
+use crate::{Claim, Plan, Request, RestoreFacts, Upload};
 
 impl<'a> View<'a> {
     pub(super) fn replace(self) -> Decision {
@@ -64,7 +63,7 @@ impl<'a> View<'a> {
             (host.name().to_owned(), Request::Prepare(own))
         };
         if let Some(step) =
-            request_step(hosts.iter().filter(|it| !it.has_accepted(&plan)).map(prepare))
+            request_step(hosts.iter().filter(|it| !it.is_prepared_for(&plan)).map(prepare))
         {
             return Ok(step);
         }
@@ -88,7 +87,7 @@ impl<'a> View<'a> {
         let is_wanted = |plan: &&Plan| {
             self.command.goal == Goal::Recover || self.command.planned == Some(plan.to)
         };
-        plans.filter(is_wanted).max_by_key(|plan| plan.replaces.len())
+        plans.filter(is_wanted).max_by_key(|plan| plan.lineage().mandate)
     }
 
     /// Returns the requests with which the nodes that have accepted a plan enter its successor. A
@@ -225,7 +224,7 @@ impl<'a> View<'a> {
         if let Some(host) = hosts.iter().find(|host| host.uploads.is_none()) {
             return Err(format!(
                 "node {} cannot be sent a state, since it runs an embedded application. See \
-                 \"Restore host by host\" in docs/restoring.md",
+                 \"Restore host by host\" in docs/disasters.md",
                 host.name()
             ));
         }
@@ -254,9 +253,6 @@ impl<'a> View<'a> {
         let is_left_out =
             |address: &&String| hosts.iter().all(|host| host.contact.client != **address);
         let witnesses = hosts.iter().filter(|host| host.kind == NodeKind::Witness);
-        // No participant remembers the cluster of the excluded hosts. It is probably the source's.
-        let is_forgotten = newest.is_none() && !self.command.without.is_empty();
-        let forgotten = is_forgotten.then_some(source.cluster);
         let upload = Upload {
             state: source.state,
             is_recovery: source.read_at.is_some(),
@@ -264,16 +260,18 @@ impl<'a> View<'a> {
             learners: roles.learners,
             witnesses: witnesses.map(|host| host.name().to_owned()).collect(),
             old_hosts: addresses.filter(|it| !it.is_empty()).filter(is_left_out).cloned().collect(),
-            inherited: inherited(source, hosts, forgotten),
         };
-        let mut replaced = source.supersedes.clone();
-        replaced.extend(forgotten);
-        for host in hosts {
-            replaced.extend((!host.is_empty).then_some(host.cluster));
-            replaced.extend(host.superseded.iter().chain(&host.takeover_state.withdrawn));
-            replaced.extend(host.takeover_state.superseded_by(host.cluster));
-            replaced.extend(host.stopped_for());
-        }
+        let others = hosts.iter().copied().filter(|host| !host.is_empty);
+        let directories = newest.into_iter().chain(others).map(|it| self.informed(&it.lineage));
+        let claim = Claim::of_restore(RestoreFacts {
+            directories: &Vec::from_iter(directories),
+            omitted: &self.command.without,
+            names_omitted: true,
+            superseded: source.superseded.as_ref(),
+            clock: self.forced_epoch(self.command.planned.unwrap_or_default()),
+        })?;
+        let mut replaced = claim.predecessors.clone();
+        replaced.extend(hosts.iter().flat_map(|host| &host.takeover_state.withdrawn));
         let accepted = hosts
             .iter()
             .filter_map(|host| Some(host.takeover_state.accepted_plan(host.cluster)?.to));
@@ -283,6 +281,7 @@ impl<'a> View<'a> {
             let plan = Plan {
                 from: ClusterId::default(),
                 to: ClusterId::default(),
+                mandate: Some(claim.mandate(ClusterId::default())),
                 last: source.last,
                 voters: roles.voters.clone(),
                 replaces: replaced.iter().copied().chain(given_up).collect(),
@@ -297,24 +296,9 @@ impl<'a> View<'a> {
     }
 }
 
-/// Returns the superseded clusters that the successor only inherits: all but those whose place it
-/// takes itself, or the participants' clusters have taken.
-fn inherited(
-    source: &HeldState,
-    hosts: &[&Host],
-    forgotten: Option<ClusterId>,
-) -> BTreeSet<Supersession> {
-    let mut taken = Supersession::not_inherited(&source.supersedes, &source.inherited);
-    taken.extend(forgotten);
-    let mut inherited = source.inherited.clone();
-    for host in hosts {
-        taken.insert(host.cluster);
-        taken.extend(host.stopped_for());
-        taken.extend(Supersession::not_inherited(&host.superseded, &host.inherited));
-        inherited.extend(host.inherited.iter().chain(&host.takeover_state.inherited));
-    }
-    inherited.retain(|it| !taken.contains(&it.old));
-    inherited
+/// Returns whether the cluster of `host` has taken the place of that of `other`.
+fn replaces(host: &Host, other: &Host) -> bool {
+    host.lineage.replaces(&other.lineage)
 }
 
 /// Returns the nodes that can tell the users of the cluster that is replaced.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use messages::{ClusterId, NodeKind, site_votes};
 
 use super::{Command, Goal, Host, Role, Step, join_names, request_step};
-use crate::lifecycle::takeover::{Plan, Request};
+use crate::{Lineage, Plan, Request, is_witness_useful};
 
 /// The next step, or why the command is [blocked](Step::Blocked).
 pub(super) type Decision = Result<Step, String>;
@@ -53,10 +53,25 @@ impl<'a> View<'a> {
         self.hosts_in(cluster).filter(|it| it.serves && !it.is_stopped()).max_by_key(|it| it.last)
     }
 
-    /// Returns the clusters that an operator has abandoned in favour of the old one.
-    pub fn abandoned(self) -> BTreeSet<ClusterId> {
-        let old = self.command.cluster;
-        self.hosts.iter().flat_map(|host| host.takeover_state.abandoned_for(old)).collect()
+    /// Returns a lineage with the latest mandate that its node will hear from those that answer.
+    pub fn informed(self, lineage: &Lineage) -> Lineage {
+        lineage.informed_by(self.hosts.iter().filter(|it| it.has_entries()).map(|it| &it.lineage))
+    }
+
+    /// Returns whether an operator has kept the old cluster after this successor was planned.
+    pub fn is_abandoned(self, successor: &Lineage) -> bool {
+        self.informed(successor).successor() == Some(self.command.cluster)
+    }
+
+    /// Returns the epoch with which `chosen` outranks every other cluster or plan that a node knows.
+    pub fn forced_epoch(self, chosen: ClusterId) -> u64 {
+        let known = self.all().flat_map(|host| {
+            let planned = host.takeover_state.plan.as_ref().and_then(|plan| plan.mandate);
+            let others = planned.into_iter().chain([host.lineage.mandate]);
+            let others = others.filter(move |it| it.cluster != chosen).map(|it| it.epoch);
+            others.chain([host.takeover_state.withdrawn_epoch])
+        });
+        known.map(|epoch| epoch.saturating_add(1)).fold(self.command.forced_epoch, u64::max)
     }
 
     pub fn has_withdrawn(self, name: &str, plan: &Plan) -> bool {
@@ -79,12 +94,8 @@ impl<'a> View<'a> {
     /// Returns whether the entries of a node's cluster may be dropped: that cluster was abandoned
     /// in favour of the old one, or has committed nothing and never will.
     pub fn may_discard_entries(self, host: &Host) -> bool {
-        let is_kept = self
-            .hosts_in(host.cluster)
-            .any(|it| it.takeover_state.abandoned.contains(&(host.cluster, self.command.cluster)));
         let is_dead = |plan: &Plan| !plan.has_majority(|name| !self.has_withdrawn(name, plan));
-        (self.abandoned().contains(&host.cluster) && !is_kept)
-            || self.plan_of(host.cluster).is_some_and(is_dead)
+        self.is_abandoned(&host.lineage) || self.plan_of(host.cluster).is_some_and(is_dead)
     }
 
     /// Returns whether the host's cluster has no leader, and cannot elect one without the excluded
@@ -99,33 +110,25 @@ impl<'a> View<'a> {
     /// acknowledged writes.
     pub fn successor(self) -> Option<&'a Host> {
         let old = self.command.cluster;
-        let is_active = |host: &&Host| host.has_entries() && host.stopped_for().is_none();
-        let active = self.hosts.iter().filter(is_active);
-        let is_replaced =
-            |host: &Host| active.clone().any(|it| it.superseded.contains(&host.cluster));
         let is_successor = |host: &&Host| {
+            let mut old_hosts = self.old_cluster_hosts();
             host.cluster != old
-                && (host.supersedes(old, &self.abandoned())
-                    || self.old_cluster_hosts().any(|it| it.stopped_for() == Some(host.cluster)))
+                && host.has_entries()
+                && self.informed(&host.lineage).is_chosen()
+                && (host.lineage.predecessors.contains(&old)
+                    || old_hosts.any(|it| it.lineage.is_of_same_service(&host.lineage)))
                 && (self.is_included(host.name()) || host.leader.is_some())
                 && !self.may_discard_entries(host)
-                && !is_replaced(host)
         };
-        active.clone().filter(is_successor).max_by_key(|host| (host.serves, host.last))
+        self.hosts.iter().filter(is_successor).max_by_key(|host| (host.serves, host.last))
     }
 
     /// Fails if a node has stopped for a successor, which may have acknowledged writes.
     pub fn refuse_superseded(self, is_exempt: impl Fn(ClusterId) -> bool) -> Result<(), String> {
         let included = self.old_cluster_hosts().filter(|host| self.is_included(host.name()));
-        let mut successors = included.filter_map(Host::stopped_for);
-        match successors.find(|it| !self.abandoned().contains(it) && !is_exempt(*it)) {
-            Some(successor) => Err(format!(
-                "cluster {:016x} has superseded this one, but does not answer. If it is shut down \
-                 permanently, see --resume",
-                successor.0
-            )),
-            None => Ok(()),
-        }
+        let stopped = included.filter(|host| host.stopped_for().is_some());
+        let mut successors = stopped.filter_map(|host| self.informed(&host.lineage).successor());
+        successors.find(|it| !is_exempt(*it)).map(superseded_by).map_or(Ok(()), Err)
     }
 
     /// Returns the standbys of the old cluster. An older log may lack one that has newer writes.
@@ -140,7 +143,7 @@ impl<'a> View<'a> {
         });
         let plans = self.hosts.iter().filter_map(|host| host.takeover_state.plan.as_ref());
         let plans = plans.filter(|it| it.from == self.command.cluster && it.upload.is_none());
-        let planned = plans.filter(|it| !self.abandoned().contains(&it.to));
+        let planned = plans.filter(|it| !self.is_abandoned(&it.lineage()));
         let planned = planned.flat_map(|plan| plan.sites[0].iter());
         group.into_iter().flatten().chain(planned).cloned().collect()
     }
@@ -181,6 +184,15 @@ impl<'a> View<'a> {
         Ok(request_step(away.map(order).collect::<Result<Vec<_>, _>>()?))
     }
 
+    /// Returns whether a host is a witness that would leave the leader's cluster with an even number
+    /// of voters. It then waits with an empty directory.
+    fn is_spare_witness(self, host: &Host, leader: &Host) -> bool {
+        host.kind == NodeKind::Witness
+            && host.is_empty
+            && !leader.members.contains_key(host.name())
+            && !is_witness_useful(leader.with_role(Role::Voter).len())
+    }
+
     /// Returns whether the host `name` should be a voter in the cluster of `target`, which must be
     /// that cluster's best-informed node.
     pub fn votes_in(self, name: &str, target: &Host) -> bool {
@@ -219,6 +231,7 @@ impl<'a> View<'a> {
         let missing = Vec::from_iter(names.iter().filter(|name| find(name).is_none()));
         let has_arrived = |host: &Host| {
             let role = match leader.members.get(host.name()) {
+                _ if host.kind == NodeKind::Witness => Role::Other,
                 Some(Role::Other) if self.command.goal.replaces_all() => Role::Other,
                 _ if self.votes_in(host.name(), leader) => Role::Voter,
                 _ => Role::Standby,
@@ -228,7 +241,10 @@ impl<'a> View<'a> {
                 && host.role() == Some(role)
                 && leader.members.get(host.name()) == Some(&role)
         };
-        if let Some(late) = names.iter().filter_map(find).find(|it| !has_arrived(it)) {
+        let found = names.iter().filter_map(find);
+        let (spare, found): (Vec<_>, Vec<_>) =
+            found.partition(|it| self.is_spare_witness(it, leader));
+        if let Some(late) = found.into_iter().find(|it| !has_arrived(it)) {
             return Ok(Step::Wait(format!("node {} has received the data", late.name())));
         }
         if !missing.is_empty() && self.command.goal == Goal::Restore {
@@ -250,7 +266,10 @@ impl<'a> View<'a> {
         let witnesses = self.hosts_in(to).filter(|host| host.kind == NodeKind::Witness);
         voters.extend(witnesses.map(|host| host.name().to_owned()).filter(|it| names.contains(it)));
         let verb = if voters.len() == 1 { "votes" } else { "vote" };
-        Ok(Step::Done(format!("{} {verb}", join_names(&voters))))
+        let waiting = spare.iter().map(|host| {
+            format!("; the witness {} joins once an even number of nodes vote", host.name())
+        });
+        Ok(Step::Done(format!("{} {verb}{}", join_names(&voters), String::from_iter(waiting))))
     }
 
     /// Waits for an election in this node's cluster, unless too few of its voters answer.
@@ -270,4 +289,13 @@ impl<'a> View<'a> {
             host.name()
         ))
     }
+}
+
+/// Describes a successor that the command cannot reach.
+pub(super) fn superseded_by(successor: ClusterId) -> String {
+    format!(
+        "cluster {:016x} has superseded this one, but does not answer. If it is shut down \
+         permanently, see --resume",
+        successor.0
+    )
 }

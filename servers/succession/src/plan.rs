@@ -2,16 +2,27 @@
 //! successor. A forced takeover, a restore and a recovery differ only in where the state comes from,
 //! and in who takes part.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use messages::{
-    ClusterId, Contact, Learner, LogIndex, LogPosition, MemberRoles, Membership, NodeId, Sites,
-    Supersession, with_absent_hosts,
+    ClusterId, Contact, Learner, LogIndex, LogPosition, Mandate, MemberRoles, Membership, NodeId,
+    Sites, hash_words, with_absent_hosts,
 };
 
-use crate::lifecycle::creation;
-use crate::storage::Identity;
-use crate::storage::identity::hash;
+use crate::Lineage;
+
+/// Minimum gap between the last index of a backup and the first index of the cluster restored from
+/// it. A random gap of up to the same size is added, since one backup may be restored twice.
+/// Session ids are derived from log positions, and a client that still has a session of the old
+/// cluster must not find another client's session under its id.
+pub const INDEX_GAP: u64 = 1 << 32;
+
+/// Returns the first index of a cluster that is restored from a state whose last index is `last`.
+pub fn restored_index(last: LogIndex, cluster: ClusterId) -> LogIndex {
+    LogIndex(
+        (last.0 / INDEX_GAP + 2).saturating_mul(INDEX_GAP).saturating_add(cluster.0 % INDEX_GAP),
+    )
+}
 
 /// One attempt to replace a cluster by a successor.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -20,12 +31,14 @@ pub struct Plan {
     pub from: ClusterId,
     /// The successor.
     pub to: ClusterId,
+    /// The successor's mandate, which has the epoch 0 for a copy. Version 0.6.0 planned none.
+    pub mandate: Option<Mandate>,
     /// The successor begins with the state after this entry.
     pub last: LogPosition,
     /// The successor's initial voters. Unless the state is uploaded, the first is the *founder*,
     /// whose log has that state.
     pub voters: Vec<Contact>,
-    /// The other clusters that the successor supersedes, such as those of earlier attempts.
+    /// The successors of earlier attempts, and for a restore or a recovery the other predecessors.
     pub replaces: BTreeSet<ClusterId>,
     /// The hosts at the site that is to vote, and at the other site, including those that do not
     /// take part.
@@ -49,14 +62,12 @@ pub struct Upload {
     pub witnesses: BTreeSet<String>,
     /// The addresses of old nodes that do not take part, which the successor stops if it finds them.
     pub old_hosts: BTreeSet<String>,
-    /// The superseded clusters that the successor only [inherits](MemberRoles::inherited).
-    pub inherited: BTreeSet<Supersession>,
 }
 
 impl Plan {
     /// Returns this plan with ids that follow from its content, and from the clusters that its
     /// participants leave. So operators who run the command at the same time make the same plan, and
-    /// one id never stands for two different states.
+    /// one id never stands for two different states. Their epochs may differ, and the latest counts.
     #[must_use]
     pub fn with_ids(mut self, left: &[ClusterId]) -> Plan {
         let position = [self.last.term.0, self.last.index.0];
@@ -67,12 +78,29 @@ impl Plan {
         if let Some(upload) = &self.upload {
             words.push(format!("{upload:?} {:?}", self.sites));
         }
-        self.to = ClusterId(hash(words.iter().map(String::as_str)));
+        self.to = ClusterId(hash_words(words.iter().map(String::as_str)));
+        self.mandate.iter_mut().filter(|it| it.epoch > 0).for_each(|it| it.cluster = self.to);
         let learners = self.upload.iter_mut().flat_map(|upload| &mut upload.learners);
         for (place, member) in (0..).zip(self.voters.iter_mut().chain(learners)) {
             member.node = NodeId((!self.to.0).wrapping_add(place));
         }
         self
+    }
+
+    /// Returns the epoch of the successor's mandate.
+    pub fn epoch(&self) -> u64 {
+        self.mandate.unwrap_or_default().epoch
+    }
+
+    /// Returns the successor's lineage, as far as this plan states it.
+    pub fn lineage(&self) -> Lineage {
+        Lineage::new(self.to, self.mandate.unwrap_or_default(), self.predecessors(), false)
+    }
+
+    pub(crate) fn predecessors(&self) -> BTreeSet<ClusterId> {
+        let is_copy = self.mandate.is_some_and(|mandate| mandate.epoch == 0);
+        let replaced = self.replaces.iter().copied().filter(|_| !is_copy);
+        replaced.chain(self.upload.is_none().then_some(self.from)).collect()
     }
 
     /// Returns whether this node creates the successor from its log.
@@ -107,7 +135,7 @@ impl Plan {
 
     /// Returns the index of the snapshot with which the successor begins.
     pub fn first_index(&self) -> LogIndex {
-        creation::restored_index(self.last.index, self.to)
+        restored_index(self.last.index, self.to)
     }
 
     /// Returns the successor's initial members and their roles. `old` holds the members and roles
@@ -119,14 +147,13 @@ impl Plan {
             contacts: self.members().cloned().collect(),
             ..Membership::of(self.voters.iter().map(|voter| voter.node))
         };
-        let superseded = &self.replaces | &old.1.superseded;
-        let inherited = self.upload.as_ref().map_or(&old.1.inherited, |it| &it.inherited).clone();
-        let mut roles = MemberRoles { superseded, inherited, ..MemberRoles::default() };
+        let (superseded, mandate) = (self.predecessors(), self.mandate.unwrap_or_default());
+        let mut roles = MemberRoles { superseded, mandate, ..MemberRoles::default() };
         if self.continues_log() {
             members.lease = old.0.lease;
         }
         let Some(upload) = &self.upload else {
-            roles.superseded.insert(self.from);
+            roles.superseded.extend(old.1.predecessors());
             roles.sites = with_absent_hosts(self.sites.clone(), &old.1.hosts_by_site(old.0));
             return (members, roles);
         };
@@ -144,13 +171,9 @@ impl Plan {
         (members, roles)
     }
 
-    /// Returns a participant's identity in the successor. Only those that begin with its state know
-    /// at first that they are voters, so that nodes with empty logs vote but cannot elect each other.
-    pub(super) fn identity(&self, name: &str) -> Option<Identity> {
-        let node = self.members().find(|member| member.name == name)?.node;
-        let members = BTreeMap::from_iter(self.members().map(|it| (it.node, it.name.clone())));
-        let has_state =
-            self.is_founded_by(name) || (self.upload.is_some() && !self.is_witness(name));
-        Some(Identity { cluster: self.to, node, members, joined: !has_state })
+    /// Returns whether a participant begins with the successor's state. Only those know at first
+    /// that they are voters, so that nodes with empty logs vote but cannot elect each other.
+    pub fn gives_state_to(&self, name: &str) -> bool {
+        self.is_founded_by(name) || (self.upload.is_some() && !self.is_witness(name))
     }
 }

@@ -12,10 +12,11 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, LogPosition, NodeId, NodeKind, Sites, Supersession};
+use messages::{ClusterId, Contact, LogPosition, NodeId, NodeKind, Sites};
+use states::WallTime;
 
 use self::view::View;
-use super::{Plan, Request, TakeoverState};
+use crate::{Lineage, Plan, Request, TakeoverState};
 
 /// Maximum number of plans that one command makes. A second one is needed if a log advances before
 /// its node has stopped.
@@ -64,11 +65,9 @@ pub struct HeldState {
     pub sites: Sites,
     /// For a recovery, the cluster and the last entry of the newest log that was read.
     pub read_at: Option<(ClusterId, LogPosition)>,
-    /// Further clusters that the operator wants to stop.
-    pub supersedes: BTreeSet<ClusterId>,
-    /// Those of them that the successor only inherits, with the clusters that took their place.
-    pub inherited: BTreeSet<Supersession>,
-    /// The addresses of the nodes of the clusters to stop.
+    /// For `--supersede`, the lineage of the cluster to stop.
+    pub superseded: Option<Lineage>,
+    /// The addresses of that cluster's nodes.
     pub old_hosts: BTreeSet<String>,
 }
 
@@ -103,11 +102,8 @@ pub struct Host {
     pub sites: Sites,
     /// The hashes of the states that the node has been sent, or `None` if it cannot accept uploads.
     pub uploads: Option<BTreeSet<u64>>,
-    /// The clusters that the node's cluster has replaced. For an empty directory, the cluster in
-    /// its settings.
-    pub superseded: BTreeSet<ClusterId>,
-    /// Those of them that it has only inherited, with their successors.
-    pub inherited: BTreeSet<Supersession>,
+    /// The node's lineage. An empty node's is of no service.
+    pub lineage: Lineage,
     /// The position of the node's last log entry.
     pub last: LogPosition,
     /// The takeover state that is stored in the node's data directory.
@@ -131,6 +127,8 @@ pub struct Host {
     pub is_settled: bool,
     /// Whether the node's version is too old to support plans, or the cluster's level.
     pub is_outdated: bool,
+    /// Whether the node's version is too old to store a mandate.
+    pub lacks_mandates: bool,
     /// Microseconds by which the node's clock is ahead of the command's.
     pub clock_ahead: i64,
     /// The free space on the node's disk, in bytes.
@@ -159,10 +157,6 @@ impl Host {
         self.takeover_state.has_entries(self.cluster, self.last.index)
     }
 
-    fn supersedes(&self, old: ClusterId, abandoned: &BTreeSet<ClusterId>) -> bool {
-        super::supersedes(&self.superseded, &self.inherited, old, abandoned)
-    }
-
     fn has_log(&self) -> bool {
         self.last != LogPosition::ZERO
     }
@@ -171,6 +165,14 @@ impl Host {
         self.takeover_state
             .accepted_plan(self.cluster)
             .is_some_and(|accepted| accepted.to == plan.to)
+    }
+
+    /// Returns whether the node has accepted this plan, with at least its epoch.
+    fn is_prepared_for(&self, plan: &Plan) -> bool {
+        let accepted = self.takeover_state.accepted_plan(self.cluster);
+        accepted.is_some_and(|it| {
+            it.to == plan.to && (it.epoch() >= plan.epoch() || self.lacks_mandates)
+        })
     }
 
     fn is_moving(&self) -> bool {
@@ -224,6 +226,9 @@ pub struct Command {
     without: BTreeSet<String>,
     /// The cluster that is replaced or kept, or for [`Goal::Rejoin`] joined.
     cluster: ClusterId,
+    /// The lowest epoch for a choice that replaces absent hosts: the time at which the command began,
+    /// unless a node knew a later epoch then.
+    forced_epoch: u64,
     /// The nodes that have been sent a request. They do not answer while they move their files.
     requested_nodes: BTreeSet<String>,
     /// The successors that this command has planned. For `--cancel` and `--resume`, the successors
@@ -239,23 +244,17 @@ pub struct Command {
 }
 
 impl Command {
-    /// Finds out which cluster the operator means. The first host is the one that was named.
+    /// Finds out which cluster the operator means. The first host is the one that was named, and
+    /// some others may be [unreadable](Command::set_unreadable). `now` is the command's clock.
     ///
     /// # Errors
     /// If there is no such cluster, or an unknown node is left out.
-    pub fn new(goal: Goal, without: BTreeSet<String>, hosts: &[Host]) -> Result<Command, String> {
-        Command::with_unreadable(goal, without, hosts, BTreeMap::new())
-    }
-
-    /// Like [`new`](Command::new), when some hosts are [unreadable](Command::set_unreadable).
-    ///
-    /// # Errors
-    /// As for `new`. The text then also says why those hosts are unreadable.
-    pub fn with_unreadable(
+    pub fn new(
         goal: Goal,
         without: BTreeSet<String>,
         hosts: &[Host],
         unreadable: BTreeMap<String, String>,
+        now: WallTime,
     ) -> Result<Command, String> {
         let reasons = String::from_iter(unreadable.values().map(|why| format!(". {why}")));
         let replaces_all = goal.replaces_all();
@@ -280,11 +279,14 @@ impl Command {
         let found = planned.chain(hosts.iter().map(|host| host.cluster));
         let successors = found.filter(|_| goal != Goal::Force && !replaces_all).collect();
         let (cluster, planned, source) = (first.cluster, None, None);
+        let ahead = agreed_clock(hosts.iter().map(|host| host.clock_ahead).chain([0]));
+        let later = hosts.iter().map(|host| host.lineage.mandate.epoch.saturating_add(1));
         let mut command = Command {
             goal,
             at,
             without,
             cluster,
+            forced_epoch: later.fold(now.0.saturating_add_signed(ahead), u64::max),
             requested_nodes,
             successors,
             planned,
@@ -387,15 +389,18 @@ impl Command {
         }
         let as_old = Command { cluster: earlier, ..self.clone() };
         let view = View { command: &as_old, hosts, empty: &[] };
-        if view.may_discard_entries(first) {
+        if first.came_from().is_some() && view.may_discard_entries(first) {
             let is_resumed = self.goal == Goal::Resume && first.stopped_for().is_some();
             return if is_resumed { own } else { earlier };
         }
-        let is_current = first.superseded.contains(&earlier)
+        let is_current = first.lineage.predecessors.contains(&earlier)
             && first.groups.is_empty()
             && !first.is_stopped()
-            && !hosts.iter().any(|host| host.superseded.contains(&own));
-        let is_given_up = self.goal == Goal::Force && view.is_left_without_majority(first);
+            && !hosts.iter().any(|host| host.lineage.replaces(&first.lineage));
+        let is_given_up = match self.goal {
+            Goal::Resume => view.old_cluster_hosts().next().is_none(),
+            goal => goal == Goal::Force && view.is_left_without_majority(first),
+        };
         if is_current && !is_given_up { earlier } else { own }
     }
 }
@@ -425,7 +430,7 @@ pub fn check_memory(node: &str, capacity: u64, needed: u64) -> Result<(), String
     ))
 }
 
-fn join_names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+pub(crate) fn join_names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     Vec::from_iter(names.into_iter().map(String::as_str)).join(", ")
 }
 

@@ -31,8 +31,8 @@ pub(super) fn assign(
         )
     });
     let recorded = Some(source.sites.clone()).filter(|sites| !sites[1].is_empty());
-    let continues_source = newest
-        .is_some_and(|it| it.cluster == source.cluster || it.superseded.contains(&source.cluster));
+    let continues_source =
+        newest.is_some_and(|it| it.lineage.clusters().any(|known| known == source.cluster));
     let records = if continues_source { [present, recorded] } else { [recorded, present] };
     let data_nodes = hosts.iter().filter(|host| host.kind.holds_data());
     let has_voter = |sites: &&Sites| data_nodes.clone().any(|host| sites[0].contains(host.name()));

@@ -2,31 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use messages::ClusterId;
+use messages::{ClusterId, NodeKind};
 
 use super::view::{Decision, View};
 use super::{Host, Role, Step, request_step};
-use crate::lifecycle::takeover::Request;
-
-/// Returns whether the cluster of `host` has replaced the cluster of `other`.
-pub(super) fn replaces(host: &Host, other: &Host) -> bool {
-    let abandons =
-        |it: &Host, cluster| it.takeover_state.abandoned.contains(&(it.cluster, cluster));
-    let abandoned = other.takeover_state.abandoned_for(other.cluster).collect();
-    other.stopped_for() == Some(host.cluster)
-        || (host.supersedes(other.cluster, &abandoned) && !abandons(other, host.cluster))
-        || (abandons(host, other.cluster) && !abandons(other, host.cluster))
-}
+use crate::Request;
 
 /// Returns the cluster that the other nodes are to join. It must have a leader to admit them.
 pub(super) fn target(hosts: &[Host]) -> Result<ClusterId, String> {
-    let active = hosts.iter().filter(|host| host.has_entries() && host.stopped_for().is_none());
-    let is_replaced = |host: &&Host| active.clone().any(|other| replaces(other, host));
-    let has_replaced = |host: &&Host| {
-        !host.superseded.is_empty()
-            || host.takeover_state.abandoned_for(host.cluster).next().is_some()
-    };
-    let winners = active.clone().filter(|host| !is_replaced(host)).filter(has_replaced);
+    let heard = hosts.iter().filter(|host| host.has_entries());
+    let lineages = heard.clone().map(|host| &host.lineage);
+    let winners = heard.filter(|host| host.lineage.informed_by(lineages.clone()).is_chosen());
     let serving = BTreeSet::from_iter(winners.clone().filter(|it| it.serves).map(|it| it.cluster));
     match (Vec::from_iter(serving).as_slice(), winners.clone().next()) {
         ([only], _) => Ok(*only),
@@ -55,9 +41,9 @@ impl View<'_> {
         let is_left = |host: &&Host| {
             host.cluster != to
                 && self.is_included(host.name())
-                && host.role() != Some(Role::Other)
+                && (host.role() != Some(Role::Other) || host.kind == NodeKind::Witness)
                 && (host.role().is_some() || !host.has_entries())
-                && self.hosts_in(to).any(|it| replaces(it, host))
+                && self.informed(&host.lineage).successor() == Some(to)
         };
         let left = self.hosts.iter().filter(is_left);
         if let Some(name) = left.clone().find(|host| host.is_outdated).map(Host::name) {
@@ -99,14 +85,12 @@ impl View<'_> {
                  Add --without {name}, and start it with an empty data directory"
             ));
         }
+        // A repeated command reports the witness that an earlier one has told to join.
+        let is_told =
+            |it: &&Host| it.takeover_state.succession.as_ref().is_some_and(|it| it.to == to);
+        let witnesses = self.empty.iter().filter(is_told).filter(|it| it.kind == NodeKind::Witness);
+        names.extend(witnesses.map(|it| it.name().to_owned()).filter(|it| self.is_included(it)));
         if names.is_empty() {
-            if let Some(witness) = self.all().find(|it| it.cluster != to && !it.kind.holds_data()) {
-                return Err(format!(
-                    "node {} is a witness, which cannot rejoin with its files. Start it with an \
-                     empty data directory",
-                    witness.name()
-                ));
-            }
             return Err(
                 "no node of a superseded cluster responds; specify one with --at".to_owned()
             );

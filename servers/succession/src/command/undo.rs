@@ -4,18 +4,21 @@
 
 use std::collections::BTreeSet;
 
-use super::view::{Decision, View};
+use messages::Mandate;
+
+use super::view::{Decision, View, superseded_by};
 use super::{Goal, Host, Role, Step, join_names, request_step};
-use crate::lifecycle::takeover::Request;
+use crate::Request;
 
 impl View<'_> {
     pub(super) fn undo(self) -> Decision {
         let cluster = self.command.cluster;
         if let Some(successor) = self.successor() {
             return Err(format!(
-                "cluster {:016x} has superseded this one, and is running at {}. To discard its \
-                 writes, shut all its nodes down, and use --resume",
-                successor.cluster.0, successor.contact.client
+                "cluster {:016x} has superseded this one, and its node {} is running. To discard \
+                 its writes, shut all its nodes down, and use --resume",
+                successor.cluster.0,
+                successor.name()
             ));
         }
         let mut names = self.command.requested_nodes.clone();
@@ -52,21 +55,28 @@ impl View<'_> {
         if let Some(step) = request_step(old.clone().filter_map(withdraw)) {
             return Ok(step);
         }
-        // A node may have withdrawn from the plan that has created this very cluster.
-        let given_up = old
-            .clone()
-            .flat_map(|it| it.takeover_state.withdrawn.iter().copied().chain(it.stopped_for()));
-        let abandoned = BTreeSet::from_iter(given_up.filter(|other| *other != cluster));
+        let latest = old.clone().map(|host| self.informed(&host.lineage).mandate).max();
+        let latest = latest.ok_or("none of the cluster's nodes responds")?;
         let is_unfinished =
             old.clone().any(Host::is_stopped) || !self.command.requested_nodes.is_empty();
-        let is_due = |host: &&Host| {
-            let knows =
-                abandoned.iter().all(|it| host.takeover_state.abandoned.contains(&(cluster, *it)));
-            host.is_stopped() || (is_unfinished && !knows)
-        };
-        let resume = |host: &Host| {
-            (host.name().to_owned(), Request::Resume { cluster, abandoned: abandoned.clone() })
-        };
+        // A plain `--cancel` has heard from every participant, so it need not outrank anybody.
+        let is_choice = self.command.goal == Goal::Resume
+            || (is_unfinished && !self.command.without.is_empty());
+        let epoch = if is_choice { self.forced_epoch(cluster) } else { latest.epoch };
+        let mandate = if is_choice { Mandate { epoch, cluster, ..latest } } else { latest };
+        if mandate.cluster != cluster {
+            return Err(superseded_by(mandate.cluster));
+        }
+        let is_due =
+            |host: &&Host| host.is_stopped() || (is_choice && host.lineage.mandate < mandate);
+        if let Some(host) = old.clone().filter(is_due).find(|host| host.lacks_mandates) {
+            let name = host.name();
+            return Err(format!(
+                "node {name} runs a version that is too old for this. Restart it with this \
+                 version, or add --without {name}"
+            ));
+        }
+        let resume = |host: &Host| (host.name().to_owned(), Request::Resume { cluster, mandate });
         // The stopped nodes come last, so that a repeated command finds something left to do.
         let (stopped, running): (Vec<_>, Vec<_>) =
             old.filter(is_due).partition(|it| it.is_stopped());
@@ -74,48 +84,11 @@ impl View<'_> {
             return Ok(step);
         }
         match self.command.goal {
-            Goal::Resume if !is_unfinished && self.abandoned().is_empty() => {
-                self.refuse_unseen_successor()?;
-                self.refuse_silent_voters()?;
-                self.await_service()
-            }
             Goal::Resume => self.await_service(),
             _ => Ok(Step::Done(
                 "none of the participating nodes is stopped for a takeover".to_owned(),
             )),
         }
-    }
-
-    /// Fails if silent standbys may hold a successor that no node knows, and so none can abandon.
-    fn refuse_unseen_successor(self) -> Result<(), String> {
-        let mut silent = self.standbys();
-        silent.retain(|name| self.is_included(name) && self.named(name).is_none());
-        if silent.is_empty() {
-            return Ok(());
-        }
-        Err(format!(
-            "no node of this cluster has seen a successor, so there is none to abandon. If {} have \
-             taken over, they will stop this cluster when they start. To keep this cluster, move \
-             their data directories away first",
-            join_names(&silent)
-        ))
-    }
-
-    /// Fails if a silent voter may have stopped for a successor. It would pass that on when it
-    /// starts.
-    fn refuse_silent_voters(self) -> Result<(), String> {
-        let newest = self.old_cluster_hosts().max_by_key(|host| host.last);
-        let mut silent = newest.map(|host| host.with_role(Role::Voter)).unwrap_or_default();
-        silent.retain(|name| self.is_included(name) && self.named(name).is_none());
-        if silent.is_empty() {
-            return Ok(());
-        }
-        Err(format!(
-            "no running node has seen a successor, but these voters do not answer, and may have: {}. \
-             Start them, and repeat the command; or empty their data directories, and add --without \
-             for each",
-            join_names(&silent)
-        ))
     }
 
     fn await_service(self) -> Decision {

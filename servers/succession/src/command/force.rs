@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, LogPosition, Sites};
+use messages::{ClusterId, LogPosition, Mandate, Sites};
 
 use super::liveness::followed_leader;
 use super::view::{Decision, View};
 use super::{Host, Role, Step, agreed_clock, request_step};
-use crate::lifecycle::takeover::{Plan, Request};
+use crate::{Plan, Request};
 
 /// How far the new voters' clocks may be ahead of most other clocks, in microseconds. It is well
 /// above the error of reading a clock over the network.
@@ -41,8 +41,7 @@ impl View<'_> {
         }
         self.refuse_survivors(&hosts)?;
         let (plan, from) = (self.plan(site, &hosts)?, self.command.cluster);
-        let is_unprepared =
-            |it: &&&Host| it.takeover_state.accepted_plan(from).map(|it| it.to) != Some(plan.to);
+        let is_unprepared = |it: &&&Host| !it.is_prepared_for(&plan);
         let prepare = |host: &&Host| (host.name().to_owned(), Request::Prepare(plan.clone()));
         if let Some(step) = request_step(hosts.iter().filter(is_unprepared).map(prepare)) {
             return Ok(step);
@@ -84,9 +83,7 @@ impl View<'_> {
             return Ok(standbys);
         }
         match self.old_cluster_hosts().max_by_key(|host| host.last) {
-            Some(newest)
-                if !newest.superseded.is_empty() && self.is_left_without_majority(newest) =>
-            {
+            Some(newest) if newest.lineage.is_chosen() && self.is_left_without_majority(newest) => {
                 Ok(newest.with_role(Role::Voter))
             }
             _ => Err("there is nothing to take over: the responding nodes know of no standby. \
@@ -154,7 +151,7 @@ impl View<'_> {
             Vec::from_iter([founder].into_iter().chain(others).map(|it| it.contact.clone()));
         let accepted =
             Vec::from_iter(hosts.iter().filter_map(|host| host.takeover_state.accepted_plan(from)));
-        let mut attempts = self.abandoned();
+        let mut attempts = BTreeSet::from_iter(founder.takeover_state.abandoned_for(from));
         attempts.extend(accepted.iter().map(|plan| plan.to));
         let mut given_up = BTreeSet::<ClusterId>::new();
         for host in hosts {
@@ -167,17 +164,16 @@ impl View<'_> {
                 && plan.last == founder.last
                 && plan.voters.iter().map(|it| &it.name).eq(voters.iter().map(|it| &it.name))
                 && !given_up.contains(&plan.to)
-                && !self.abandoned().contains(&plan.to)
                 && attempts.iter().all(|it| *it == plan.to || plan.replaces.contains(it))
         };
-        Ok(match accepted.iter().find(fits) {
-            Some(plan) => Plan::clone(plan),
-            None => {
-                let (last, sites) = (founder.last, sites(site, founder));
-                let (to, replaces, upload) = (ClusterId::default(), attempts, None);
-                Plan { from, to, last, voters, replaces, sites, upload }.with_ids(&[from])
-            }
-        })
+        let plan = accepted.iter().find(fits).copied().cloned().unwrap_or_else(|| {
+            let (last, sites) = (founder.last, sites(site, founder));
+            let (to, replaces, mandate, upload) = (ClusterId::default(), attempts, None, None);
+            Plan { from, to, mandate, last, voters, replaces, sites, upload }.with_ids(&[from])
+        });
+        let service = self.informed(&founder.lineage).mandate.service;
+        let mandate = Mandate { epoch: self.forced_epoch(plan.to), cluster: plan.to, service };
+        Ok(Plan { mandate: Some(mandate), ..plan })
     }
 
     /// Completes the successor cluster. `known` is the node that knows most about it.
@@ -185,6 +181,8 @@ impl View<'_> {
         let (from, to) = (self.command.cluster, known.cluster);
         let mut names = known.with_role(Role::Voter);
         names.extend(self.standbys().into_iter().filter(|name| self.votes_in(name, known)));
+        // A node that was told to join reports nothing while it replaces its directory.
+        names.extend(self.command.requested_nodes.iter().cloned());
         names.retain(|name| self.is_included(name));
         let outside =
             names.iter().filter_map(|name| self.named(name)).filter(|it| it.cluster != to);

@@ -1,0 +1,97 @@
+//! Which mandate a restore gets, and what follows from the records of version 0.6.0.
+
+use std::collections::BTreeSet;
+
+use admin::protocol::takeover::Recorded;
+use messages::{MemberRoles, Supersession};
+use serde_json::{Value, json};
+use succession::{Claim, RestoreFacts};
+
+use super::*;
+
+const CLOCK: u64 = 1 << 50;
+
+#[test]
+fn only_a_flag_replaces_absent_hosts_and_unclear_restores_are_refused() {
+    let [production, other] = [1, 2].map(|id| chosen(ClusterId(10 * id), ClusterId(id), 3));
+    let stopped = Lineage { cluster: ClusterId(9), ..production.clone() };
+    let (own, first) = (Some(&production), Some(&Lineage::first(ClusterId(1))));
+    // The directory, the flag or fact about an absent member, the source of `--supersede`.
+    for (directory, absent, superseded, expected) in [
+        (None, "", None, Ok((0, 0))),
+        (own, "", None, Ok((1, 4))),
+        (own, "--without", None, Ok((1, CLOCK))),
+        (None, "", first, Ok((1, CLOCK))),
+        (None, "--without", first, Ok((1, CLOCK))),
+        (own, "unlisted", first, Ok((1, CLOCK))),
+        (Some(&stopped), "", first, Ok((1, CLOCK))),
+        (Some(&other), "", first, Ok((1, CLOCK))),
+        (None, "--without", None, Err("all nodes are empty")),
+        (own, "unlisted", None, Err("has members that cluster.members lacks")),
+        (Some(&stopped), "", None, Err("has stopped for cluster")),
+        (Some(&other), "unlisted", first, Err("would not stop the members")),
+    ] {
+        let claim = Claim::of_restore(RestoreFacts {
+            directories: directory.cloned().as_slice(),
+            omitted: &BTreeSet::from_iter((!absent.is_empty()).then(|| "c".to_owned())),
+            names_omitted: absent == "--without",
+            superseded,
+            clock: CLOCK,
+        });
+        match (claim, expected) {
+            (Ok(claim), Ok(expected)) => {
+                assert_eq!((claim.service.0, claim.epoch), expected);
+                assert!(!claim.predecessors.contains(&other.cluster));
+            }
+            (Err(why), Err(words)) => assert!(why.contains(words), "{why}"),
+            (claim, _) => panic!("{directory:?} {absent} {superseded:?}: {claim:?}"),
+        }
+    }
+}
+
+/// A node whose files version 0.6.0 has written.
+fn old_node(
+    cluster: u64,
+    superseded: &[u64],
+    inherited: &[u64],
+    file: Value,
+) -> (TakeoverState, Lineage) {
+    let state = TakeoverState::from(serde_json::from_value::<Recorded>(file).unwrap());
+    let copied = |old: &u64| Supersession { old: ClusterId(*old), successor: ClusterId(99) };
+    let roles = MemberRoles {
+        superseded: superseded.iter().chain(inherited).copied().map(ClusterId).collect(),
+        inherited: inherited.iter().map(copied).collect(),
+        ..MemberRoles::default()
+    };
+    let lineage = state.lineage(ClusterId(cluster), &roles);
+    (state, lineage)
+}
+
+#[test]
+fn the_takeovers_of_version_0_6_keep_their_order() {
+    // Each has come after those before it.
+    let history = [
+        old_node(1, &[], &[], json!({})),
+        old_node(2, &[1], &[], json!({})),
+        old_node(1, &[], &[], json!({ "abandoned": [["1", "2"]] })),
+        old_node(3, &[1, 2], &[], json!({})),
+        (TakeoverState::default(), chosen(ClusterId(4), ClusterId(1), CLOCK)),
+    ];
+    let (_, copy) = old_node(5, &[], &[1, 2, 3], json!({}));
+    for (place, (state, own)) in history.iter().enumerate() {
+        assert_eq!(state.after_hearing(own, [&copy]), *state);
+        for (other_place, (_, other)) in history.iter().enumerate() {
+            let stops = state.after_hearing(own, [other]).successor_of(own.cluster).is_some();
+            assert_eq!(
+                stops,
+                other_place > place && other.cluster != own.cluster,
+                "{place} {other_place}"
+            );
+        }
+    }
+    let (state, stopped) = old_node(1, &[], &[], json!({ "stopped": "1", "superseded_by": "2" }));
+    let stop_after =
+        |place: usize| state.after_hearing(&stopped, [&history[place].1]).stop.is_some();
+    assert_eq!([0, 1, 2, 3].map(stop_after), [true, true, false, true]);
+    assert_eq!(history[0].1.after_hearing(&stopped).cluster, ClusterId(2));
+}
