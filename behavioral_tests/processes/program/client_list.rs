@@ -83,7 +83,7 @@ fn applications_without_tls_stand_out_and_subcommands_do_not() {
     }
     assert_eq!(metric(http, "raft_plaintext_connections_total"), 1.0);
     let table = succeeds(&mut tool(&cluster, 1, &authority.file(), "clients"));
-    let rows = table.lines().map(|row| Vec::from_iter(row.split_whitespace().skip(3).take(2)));
+    let rows = table.lines().map(|row| Vec::from_iter(row.split_whitespace().skip(4).take(2)));
     assert_eq!(Vec::from_iter(rows), [["name", "tls"], ["app-no", "no"], ["app-yes", "yes"]]);
 
     cluster.kill(1);
