@@ -1,8 +1,9 @@
 """Takes a cluster through the steps of a deploy, reads every node after each, and judges."""
 
+import functools
 import itertools
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from launcher import holds_within
@@ -33,6 +34,8 @@ class Deploy:
         # For each answered write, the amounts that a running program would store; none if refused.
         self.promised: dict[int, set[float]] = {}
         self.last_served = {node: FIRST for node in nodes}
+        # When the last write was sent, if only a check can compare what it has stored.
+        self.unchecked_write: float | None = None
 
     def take(self, action: str, where: str, argument: str = "0") -> None:
         """Take one step at the node with this number, or at all."""
@@ -66,7 +69,19 @@ class Deploy:
             for node in nodes:
                 if not node.is_running():
                     node.start(self.allowed(self.releases[int(argument) % len(self.releases)]))
+        self.await_check()
         self.check()
+
+    def await_check(self) -> None:
+        """Wait for the check of the last write. Reads and crashes before it are not protected."""
+        written, self.unchecked_write = self.unchecked_write, None
+        if written and 2 * len(self.started()) > len(self.nodes):
+            for which, seconds in (any, DEADLINE), (all, PATIENCE):
+                stored = functools.partial(self.have_snapshots, which, written)
+                holds_within(stored, seconds, 0.05)
+
+    def have_snapshots(self, which: Callable[[Iterable[bool]], bool], after: float) -> bool:
+        return which(node.has_snapshot_after(after) for node in self.started())
 
     def allowed(self, release: Release) -> Release:
         """Return the nearest release that follows the rules, unless this edit breaks them anyway."""
@@ -82,6 +97,7 @@ class Deploy:
         fees = {FIRST.fee} | {it.release.fee for it in self.nodes if it.is_running()}
         if self.edit.kind is Kind.HIDDEN:
             fees = {it.release.fee for it in self.nodes if it.is_running()}
+        sent = time.time()
         answer = node.ask(f"write {self.last_id} {kind}")
         memo = 10 if kind == "new" and node.release.addition else 0
         if "lost" in answer:
@@ -90,6 +106,9 @@ class Deploy:
             self.promised[self.last_id] = set()
         elif "reply" in answer:
             self.promised[self.last_id] = {round(0.1 + fee + memo, 12) for fee in fees}
+            has_other_fields = self.edit.later[0].shape != FIRST.shape
+            if self.edit.changes_state and (node.is_costly or has_other_fields):
+                self.unchecked_write = sent
 
     def take_backup(self, node: Node) -> None:
         if not self.backup.exists() and self.read_all(PATIENCE):
@@ -183,6 +202,7 @@ class Deploy:
                     if not self.read_all(DEADLINE):
                         raise Violation("after clean stops, the new release cannot take over")
             self.write(self.nodes[-1], "odd")
+            self.await_check()
         self.await_version(self.releases[-1].version)
 
     def await_version(self, version: int) -> None:

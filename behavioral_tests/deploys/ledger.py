@@ -38,12 +38,12 @@ class Ledger(
 ):
     def __init__(self) -> None:
         self.base, self.ballast = RELEASE.base, list(range(RELEASE.ballast))
-        if RELEASE.shape not in ("moved", "neither"):
+        if RELEASE.shape not in ("moved", "moved and five", "neither"):
             self.items: list[Any] = []
-        if RELEASE.shape in ("moved", "both"):
+        if RELEASE.shape in ("moved", "moved and five", "both"):
             self.moved: list[Any] = []
-        if RELEASE.shape in ("items and zero", "items and five"):
-            self.extra = 5 if RELEASE.shape == "items and five" else 0
+        if RELEASE.shape in ("items and zero", "items and five", "moved and five"):
+            self.extra = 0 if RELEASE.shape == "items and zero" else 5
 
     def rows(self) -> list[Any]:
         has_moved = has_new_logic() and hasattr(self, "moved")

@@ -1,5 +1,6 @@
 """Runs the processes of a ledger, and asks them questions."""
 
+import contextlib
 import dataclasses
 import json
 import shutil
@@ -20,7 +21,7 @@ class Node:
     """One member, which runs one release at a time."""
 
     def __init__(self, program: list[str], data: Path, members: str, is_costly: bool) -> None:
-        self.data, self.release = data, FIRST
+        self.data, self.release, self.is_costly = data, FIRST, is_costly
         self._program, self._ballast = program, BALLAST if is_costly else 0
         self._process: Process | None = None
         self._old_snapshots: set[Path] = set()
@@ -29,6 +30,7 @@ class Node:
             "RAFT_CLUSTER_MEMBERS": members,
             "RAFT_DATA": str(data),
             "RAFT_CLIENT_TIMEOUT": "1s",
+            "RAFT_STORAGE_VERIFY": "2s",
             "RUST_LOG": "info",
         }
 
@@ -41,6 +43,12 @@ class Node:
     def has_new_snapshot(self) -> bool:
         """Return whether the node has taken or received a snapshot since it started."""
         return not self._old_snapshots.issuperset(self.data.glob("*.snap"))
+
+    def has_snapshot_after(self, moment: float) -> bool:
+        """Return whether the node has stored a snapshot after this time of day."""
+        with contextlib.suppress(FileNotFoundError):
+            return any(file.stat().st_mtime > moment for file in self.data.glob("*.snap"))
+        return False
 
     def start(self, release: Release, restore: Path | None = None) -> None:
         self.kill()

@@ -1,4 +1,4 @@
-"""The pairs of releases of the ledger. Each begins with `FIRST`, and some have a third release."""
+"""The pairs of releases of the ledger. Each begins with `FIRST`, and some have further releases."""
 
 from dataclasses import dataclass, replace
 from enum import Enum
@@ -38,8 +38,8 @@ class Edit:
     kind: Kind
     later: tuple[Release, ...]
     languages: tuple[str, ...] = ("rust", "python")
-    # Between two digests of a costly state, an edit that no reply shows can go unnoticed.
-    needs_cheap_digests: bool = False
+    # It changes what a command stores, though not its reply.
+    changes_state: bool = False
 
 
 FIRST = Release()
@@ -68,16 +68,22 @@ EDITS = {
         replace(_BRANCHED, is_strict=True, fee=5), replace(_CLEANED, is_strict=True, fee=5)
     ),
     "migrated rename": _good(
-        replace(_BRANCHED, shape="both", hook="move"), replace(_CLEANED, shape="moved")
+        replace(_BRANCHED, shape="both", hook="move"),
+        replace(_CLEANED, shape="moved"),
+        replace(_CLEANED, shape="moved and five", version=3),
     ),
+    "deleted field of a reply": _good(replace(_SECOND, shape="rows with zero"), _CLEANED),
     "converted unit": _good(replace(_BRANCHED, unit=64, hook="scale"), replace(_CLEANED, unit=64)),
     "validator": Edit(Kind.LOGIC, (replace(_SECOND, is_strict=True),)),
     "interpreter or setting": Edit(Kind.LOGIC, (Release(is_strict=True),)),
     "reworded reply": Edit(Kind.LOGIC, (Release(word="fine"),)),
-    "fee": Edit(Kind.HIDDEN, (replace(_SECOND, fee=5),), needs_cheap_digests=True),
-    "fee in a setting": Edit(Kind.HIDDEN, (Release(fee=5),), needs_cheap_digests=True),
+    "fee": Edit(Kind.HIDDEN, (replace(_SECOND, fee=5),), changes_state=True),
+    "fee in a setting": Edit(Kind.HIDDEN, (Release(fee=5),), changes_state=True),
+    "fee and a new field": Edit(
+        Kind.HIDDEN, (replace(_SECOND, fee=5, shape="rows with five"),), changes_state=True
+    ),
     "rename": Edit(Kind.TYPE, (Release(shape="moved"),)),
-    "removal": Edit(Kind.TYPE, (replace(_SECOND, shape="neither"),), needs_cheap_digests=True),
+    "removal": Edit(Kind.TYPE, (replace(_SECOND, shape="neither"),), changes_state=True),
     "narrower type": Edit(Kind.TYPE, (replace(_SECOND, shape="narrow rows"),), ("rust",), True),
     "random default": Edit(Kind.TYPE, (replace(_SECOND, shape="rows with an id"),), ("python",)),
     "unmarked command": Edit(Kind.TYPE, (replace(_SECOND, addition="command"),)),

@@ -34,6 +34,9 @@ DIRECTED = [
     ("reworded reply", _CHEAP, "deploy 2 1, write 2 odd, write all new, unrepaired all"),
     ("reworded reply", _COSTLY, "write 1 new, kill 2, deploy 2 1"),
     ("fee", _CHEAP, "deploy 1 1, write all put"),
+    ("fee", _COSTLY, "deploy 1 1, deploy 2 1, leads 0, write+stop 0 put"),
+    ("fee and a new field", _COSTLY, "deploy 1 1, deploy 2 1, leads 0, write+stop 0 put"),
+    ("fee", _COSTLY, "write 0 put, kill all, start all 1"),
     ("fee in a setting", _CHEAP, "deploy 1 1, write 1 put, write 0 put"),
     ("fee in a setting", _CHEAP, "stop 2, write 0 odd, kill 1, start 1 1"),
     ("fee in a setting", _CHEAP, "write+stop 2 put, kill all, start all 1"),
@@ -44,6 +47,7 @@ DIRECTED = [
     ("new field with a default", _CHEAP, "deploy 1 1, write 0 put, deploy 1 0"),
     ("nested field with a default", _CHEAP, "deploy 1 1, write all put, deploy 1 0"),
     ("branched fix", _ONE, "deploy 0 1, write 0 odd, kill 0, start 0 2"),
+    ("deleted field of a reply", _COSTLY, "deploy all 1, write 0 put, deploy 0 2, write all put"),
     ("migrated rename", _CHEAP, "write 0 odd, backup 0, restore all 2"),
     ("converted unit", _ONE, "write 0 odd, backup 0, restore all 2"),
     ("converted unit", _CHEAP, "stop 1, stop 0, start 0 1, deploy 2 1, write all odd"),
@@ -88,7 +92,7 @@ def generate(number: int, language: str) -> Case:
         where = "0" if (action, where) == ("refill", "all") else where
         return f"{action} {where} {draw.choice(arguments)}"
 
-    is_costly = draw.random() < 0.3 and not EDITS[edit].needs_cheap_digests
+    is_costly = draw.random() < 0.5
     steps = ", ".join(step() for _ in range(draw.randint(3, 7)))
     return Case(edit, draw.choice([1, 3, 3, 3]), is_costly, steps)
 

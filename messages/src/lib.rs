@@ -12,17 +12,17 @@
 //! - [`envelope`]: all messages between nodes, including those that are handled outside Raft;
 //! - [`snapshot`]: snapshot metadata and transfer;
 //! - [`health`]: the reports by which nodes compare their data;
-//! - [`outcomes`] and [`field_hashes`]: what an application's entries have produced;
+//! - [`outcomes`] and [`digests`]: what an application's entries have produced;
 //! - [`wire`]: the MessagePack encoding (specified in `docs/internals/wire.md`);
 //! - [`frame`]: the packet format, whose header is validated before the body is decoded;
 //! - [`error`]: decoding errors.
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
+pub mod digests;
 pub mod entry;
 pub mod envelope;
 pub mod error;
-pub mod field_hashes;
 pub mod frame;
 pub mod health;
 pub mod ids;

@@ -1,10 +1,9 @@
 //! A state machine of any type behind one type. The server is generic over its state machine, so each
 //! application, and each test with a machine of its own, would otherwise compile all of it again.
 
-use messages::field_hashes::FieldHashes;
 use messages::{Level, LogTime};
 use servers::machine::hooks::{
-    FieldHashSteps, Hosting, Scheduling, Versioned, apply_and_hash, field_hashes,
+    Hosting, Replies, Scheduling, StateDigestSteps, Versioned, apply_and_record, state_digest,
 };
 use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable, Upgrade};
 
@@ -141,18 +140,18 @@ impl StateMachine for BoxedMachine {
 
 #[deny(clippy::missing_trait_methods)]
 impl Versioned for BoxedMachine {
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: Applied,
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut Replies,
     ) -> Result<(), String> {
-        apply_and_hash(&mut *self.0, at, command, reply, outcome)
+        apply_and_record(&mut *self.0, at, command, reply, outcome)
     }
 
-    fn field_hashes(&mut self) -> Option<FieldHashSteps> {
-        Some(self.1.measure(|| field_hashes(&mut *self.0)))
+    fn state_digest(&mut self, version: u32) -> Option<StateDigestSteps> {
+        Some(self.1.measure(|| state_digest(&mut *self.0, version)))
     }
 
     fn is_hashing_cheap(&mut self) -> bool {

@@ -14,7 +14,7 @@ use crate::boxed_machine::Factory;
 use crate::restore::{describe, of_backup};
 
 /// Continues the state in a backup or a data directory with this program, up to its own version.
-/// Returns the version that was in force.
+/// Returns the version that was in force, and the number of entries whose replies were compared.
 ///
 /// # Errors
 /// Says what the program would refuse, or would compute otherwise.
@@ -23,7 +23,7 @@ pub fn check_deploy(
     program: Program,
     mut factory: Factory,
     source: &Path,
-) -> Result<u32, String> {
+) -> Result<(u32, u64), String> {
     let own = Application::Named(name.to_owned());
     let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
     let disk = if source.is_dir() {
@@ -45,7 +45,7 @@ pub fn check_deploy(
         return Err(format!("{} belongs to a witness, and holds no data", source.display()));
     }
     let cluster = superblock.identity.cluster;
-    let found =
+    let (found, compared) =
         offline_replay::read_application(&disk, cluster, factory(), program).map_err(describe)?;
     let (stored_version, last) = (found.state.1.version(), found.meta.position);
     let rise = Entry {
@@ -58,6 +58,6 @@ pub fn check_deploy(
     while chunks.next().is_some() {}
     match chunks.take_read_error() {
         Some(error) => Err(format!("the upgraded state cannot be written as a snapshot: {error}")),
-        None => Ok(stored_version),
+        None => Ok((stored_version, compared)),
     }
 }

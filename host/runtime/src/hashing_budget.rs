@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use servers::machine::hooks::FieldHashSteps;
+use servers::machine::hooks::StateDigestSteps;
 
 /// The longest digest that a reply waits for. An unoptimized build is slower at everything else, too.
 const LIMIT: Duration = Duration::from_micros(if cfg!(debug_assertions) { 2_000 } else { 100 });
@@ -57,7 +57,7 @@ impl HashingBudget {
     }
 
     /// Records how long the digest takes.
-    pub fn measure(&self, begin: impl FnOnce() -> FieldHashSteps) -> FieldHashSteps {
+    pub fn measure(&self, begin: impl FnOnce() -> StateDigestSteps) -> StateDigestSteps {
         let (cost, started) = (Arc::clone(&self.cost), Instant::now());
         let mut steps = begin();
         let mut took = started.elapsed();

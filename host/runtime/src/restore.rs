@@ -195,7 +195,7 @@ pub(crate) fn of_survivor(
     let found = offline_replay::read_application(&disk, cluster, machine, embedded.program);
     let is_outdated = matches!(&found, Err(OpenError::Io(error)) if error.is_outdated());
     cause.set(is_outdated.then_some(Cause::Outdated));
-    let mut found = found.map_err(|error| format!("{name}: {}", describe(error)))?;
+    let (mut found, _) = found.map_err(|error| format!("{name}: {}", describe(error)))?;
     if found.meta.position.index.0 == 0 {
         return Err(format!("{name} holds no entries. Use another node's directory, or a backup"));
     }

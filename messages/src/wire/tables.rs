@@ -6,7 +6,7 @@
 //! their defaults.
 
 use super::*;
-use crate::field_hashes::{FieldHash, FieldHashes};
+use crate::digests::Digest;
 use crate::health::{
     CheckDepth, ConsistencyCheck, DataCondition, Handicap, HealthReport, RefusedClients,
     RetiredField, StateDigest, UpgradeConsent,
@@ -17,7 +17,7 @@ use crate::message::{
     Message, PreVote, PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote,
     RequestVoteReply, SnapshotReply, TermStart, Trust, WrongClock,
 };
-use crate::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange, OutcomeRecord};
+use crate::outcomes::{DigestKind, Fitness, NoHashes, OutcomeMessage, OutcomeRange, OutcomeRecord};
 use crate::{
     BatchOrigin, Boot, ClusterId, CommandNumber, Contact, Content, Envelope, FenceRecord, Forward,
     ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId, HandshakeReply,
@@ -104,22 +104,36 @@ kinds! { TrialMessage {
 
 kinds! { OutcomeMessage {
     1 [range, decided] (Records { range, decided })
-    2 [after, wants_digest] (Request { after, wants_digest })
+    2 [after, wants_check; first_unchecked] (Request { after, wants_check, first_unchecked })
     3 [applied, claim] (Repair { applied, claim })
 } }
 
 record! { OutcomeRange [after, through, records] }
 
-record! { OutcomeRecord [index, outcome; kind, digest] }
+record! { OutcomeRecord [
+    index, no_reply_hashes, kind = DigestKind::Absent, no_state_hashes = NoHashes;
+    version, replies; digest, fields; is_finished
+] }
 
-record! { FieldHashes [version, fields] }
+record! { Digest [shape, content, order] }
 
-record! { FieldHash [path, hash, is_default; count] }
+impl Encode for NoHashes {
+    fn write(&self, out: &mut Vec<u8>) {
+        // Version 0, with the one hash of a value that has too many fields.
+        out.extend_from_slice(b"\x92\x00\x91\x93\x01\x00\xc2");
+    }
+}
+
+impl Decode for NoHashes {
+    fn read<'de, D: Deserializer<'de>>(hashes: D, _: ZeroCopySource<'_>) -> Result<Self, D::Error> {
+        hashes.deserialize_ignored_any(serde::de::IgnoredAny).map(|_| NoHashes)
+    }
+}
 
 kinds! { DigestKind {
     1 [] (Absent)
     2 [] (Cheap)
-    3 [] (Costly)
+    3 [] (Check)
     4 [] (Pending)
 } }
 

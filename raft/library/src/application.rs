@@ -9,14 +9,13 @@ mod context;
 pub(crate) mod digest;
 pub(crate) mod disk;
 mod exact;
-mod field_hashes;
-mod fields;
-mod held_lists;
+mod field_path;
 mod host;
 mod losses;
 mod memory;
 pub(crate) mod nesting;
 mod snapshot;
+mod state_digest;
 mod stored_fields;
 #[cfg(test)]
 mod tests;
@@ -55,7 +54,7 @@ use crate::{Builder, StateMachine};
 ///
 /// | to | raise the version, and |
 /// |---|---|
-/// | add a field to the state | give it `#[serde(default)]` |
+/// | add a field to the state or to a reply | give it `#[serde(default)]` |
 /// | add a command, or a field to one | name its version in [`version_of`](Self::version_of) |
 /// | change what a command does | branch on [`version_in_force`](Self::version_in_force) |
 /// | rename, convert or remove data | move or empty it in [`on_upgrade`](MemoryMachine::on_upgrade) |
@@ -122,11 +121,17 @@ pub trait Application: Send + Sized + 'static {
     /// branches and the hook of an older version, so that data of that version is refused.
     const OLDEST_VERSION: u32 = 1;
 
+    /// The fields that this program has deleted although they may hold data, such as `"owner"` or
+    /// `"jobs.owner"`. They are dropped from stored states and commands. Any other field may be
+    /// deleted only when it is empty.
+    const REMOVED_FIELDS: &'static [&'static str] = &[];
+
     /// Whether equal states have equal digests (checksums of the state) in all builds and versions
     /// of the application.
     ///
-    /// If `true`, a [digest](MemoryMachine::digest) of your own is also compared between versions,
-    /// and among three nodes of one version a majority decides which is wrong, instead of the leader.
+    /// If `true`, a [digest](MemoryMachine::digest) of your own is proof of a difference without
+    /// a copy of the leader's state, and among three nodes of one version a majority decides which is
+    /// wrong, instead of the leader.
     const STABLE_DIGEST: bool = false;
 
     /// Returns the lowest application [`VERSION`](Self::VERSION) that fully understands the given

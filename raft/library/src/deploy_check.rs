@@ -13,6 +13,9 @@ pub struct CheckedDeploy {
     pub stored_version: u32,
     /// The version of the new program. If it is higher, its upgrade hook has run.
     pub version: u32,
+    /// The number of log entries whose replies were compared with the recorded ones. With none, only
+    /// the types and the hook were tested.
+    pub compared_entries: u64,
 }
 
 /// Runs the program of `builder` on a backup, or on the data directory of a stopped node or a copy of
@@ -30,10 +33,8 @@ pub fn check_deploy<A: Application>(
 ) -> Result<CheckedDeploy, Error> {
     let (application, program, factory) = builder.into_program();
     let data = data.as_ref();
-    let stored_version =
+    let checked =
         on_large_stack(move || runtime::check_deploy(&application, program, factory, data));
-    Ok(CheckedDeploy {
-        stored_version: stored_version.map_err(Error::new)?,
-        version: program.version,
-    })
+    let (stored_version, compared_entries) = checked.map_err(Error::new)?;
+    Ok(CheckedDeploy { stored_version, version: program.version, compared_entries })
 }

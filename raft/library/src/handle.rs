@@ -109,15 +109,8 @@ impl<A: Application> Handle<A> {
         let command = self.check_and_encode(command).await?;
         // A machine that works on bytes may rely on an index for each command.
         let may_share_entry = !codec::is_untyped::<A>();
-        match route::propose(&self.running, command, placement, may_share_entry).await? {
-            (reply, None) => Self::decode_foreign_reply(&reply), // encoded by the leader
-            (reply, Some(_)) if let Some(why) = commands::refusal::<A>(&reply) => {
-                Err(ProposeError::NotApplied(why))
-            }
-            (reply, Some(_)) => {
-                codec::decode::<A, _>(&reply).map_err(ProposeError::UnreadableReply)
-            }
-        }
+        let reply = route::propose(&self.running, command, placement, may_share_entry).await?;
+        Self::decode_reply(&reply)
     }
 
     /// Runs a read-only query against the state machine. A linearizable query first waits until the
@@ -194,10 +187,10 @@ impl<A: Application> Handle<A> {
         }
     }
 
-    fn decode_foreign_reply(bytes: &[u8]) -> Result<A::Reply, ProposeError> {
+    fn decode_reply(bytes: &[u8]) -> Result<A::Reply, ProposeError> {
         match commands::refusal::<A>(bytes) {
             Some(why) => Err(ProposeError::NotApplied(why)),
-            None => codec::decode_foreign_reply::<A>(bytes).map_err(ProposeError::UnreadableReply),
+            None => codec::decode::<A, _>(bytes).map_err(ProposeError::UnreadableReply),
         }
     }
 }
@@ -318,15 +311,21 @@ impl<A> Handle<A> {
     ///
     /// # Errors
     /// Returns an error if the node failed before or during the shutdown. Having been removed from
-    /// the cluster does not count as a failure. Nor does a failed snapshot, which is logged: the
-    /// next start then replays the log, as after a crash. Call [`snapshot`](Self::snapshot) first
-    /// to get that error.
+    /// the cluster does not count as a failure.
+    ///
+    /// Also returns an error if the snapshot has failed, or if no other node could confirm the state.
+    /// The node has then stopped, and no data is lost, but the next start is as after a crash.
     pub async fn shutdown(&self) -> Result<(), Error> {
         self.undos.wait(None, &self.running, self.running.config().client_timeout).await;
+        let mailbox = self.mailbox();
         self.running.stop();
         match self.ended().await {
             Err(error) if error.kind() == ErrorKind::Removed => Ok(()),
-            result => result,
+            Err(error) => Err(error),
+            Ok(()) => mailbox
+                .and_then(|it| it.published().stop_failure())
+                .map(Error::new)
+                .map_or(Ok(()), Err),
         }
     }
 

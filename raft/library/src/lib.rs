@@ -74,9 +74,7 @@ pub mod monitoring {
 ///
 /// Implement [`StateMachine`], and start it with [`Node::builder_of_bytes`].
 pub mod untyped {
-    pub use messages::field_hashes::{
-        Agreement, FieldHashes, FieldPath, hash_bytes, hash_float, hash_integer,
-    };
+    pub use messages::digests;
     pub use servers::machine::{Chunks, DigestSteps, StateMachine, Unreadable, hooks, one_chunk};
 
     pub use crate::application::Untyped;

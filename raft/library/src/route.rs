@@ -54,10 +54,10 @@ pub async fn propose(
     command: Bytes,
     placement: Placement,
     may_share_entry: bool,
-) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
+) -> Result<Bytes, ProposeError> {
     let operations = check_size(Operation::Command(command))?;
     let batch = Batch { arrived: now(), operations, stale: None };
-    single_reply(submit(running, batch, placement, may_share_entry).await?)
+    single_reply(submit(running, batch, placement, may_share_entry).await?).map(|(reply, _)| reply)
 }
 
 async fn submit(

@@ -1,12 +1,22 @@
 """Tries a new class on the data of an old one, without a cluster."""
 
 import os
+from typing import NamedTuple
 
 from . import _native
 from ._replicated import Replicated, Runner
 
 
-def check_deploy(cls: type[Replicated], data: str | os.PathLike[str]) -> int:
+class CheckedDeploy(NamedTuple):
+    """The result of `check_deploy`."""
+
+    # The version in force in the data.
+    stored_version: int
+    # The number of log entries whose results were compared with the recorded ones.
+    compared_entries: int
+
+
+def check_deploy(cls: type[Replicated], data: str | os.PathLike[str]) -> CheckedDeploy:
     """Run a class on a backup, or on the data directory of a stopped node, which stays unchanged.
 
     This loads the state, applies the entries after it and compares their results with the recorded
@@ -14,11 +24,8 @@ def check_deploy(cls: type[Replicated], data: str | os.PathLike[str]) -> int:
     the most entries to compare, and a backup or a cleanly stopped node has none. It also reads all
     values in dictionaries and queues, so register their classes first.
 
-    Returns:
-        The version in force in the data.
-
     Raises:
         AssertionError: The class would be refused or would differ. The message names the attribute
             or field, or the entry and the command.
     """
-    return _native.check_deploy(Runner(cls), data)
+    return CheckedDeploy(*_native.check_deploy(Runner(cls), data))

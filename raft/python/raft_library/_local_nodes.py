@@ -80,4 +80,10 @@ class Nodes(Generic[T]):
     def _start(self, number: int) -> Node[Any]:
         address, data = self._members[number], self._directory / str(number % len(self._members))
         node = start(self._classes[number], address=address, members=self._members, data=data)
-        return self._stack.enter_context(node)
+        self._stack.callback(_discard, node)
+        return node
+
+
+def _discard(node: Node[Any]) -> None:
+    with contextlib.suppress(Error):  # no program follows that the stop would have to protect
+        node.stop()

@@ -192,6 +192,10 @@ class Node(Generic[T]):
         """Transfer the leadership, take a snapshot, and release the ports and the directory.
 
         Calls that were not sent yet raise `Stopped`. Stopping twice does nothing.
+
+        Raises:
+            Error: The snapshot has failed, or no other node could confirm the state. The node has
+                stopped, and no data is lost, but the next start is as after a crash.
         """
         refuse_inside_method()
         if wait is blocking:
@@ -221,6 +225,8 @@ class Node(Generic[T]):
         if self._log_thread.is_alive() and self._log_thread is not threading.current_thread():
             self._log_thread.join()
         running_nodes.discard(self)
+        if why := self._native.stop_failure():
+            raise Error(why)
 
     def __enter__(self) -> Self:
         return self
@@ -395,7 +401,8 @@ def _in_python_terms(message: str) -> str:
 def _stop_all() -> None:
     """Stop the nodes while the interpreter can still run their methods."""
     for node in list(running_nodes):
-        node.stop()
+        with contextlib.suppress(Error):  # the node has logged it
+            node.stop()
 
 
 def _before_fork() -> None:

@@ -13,8 +13,14 @@ from typing import Any, NamedTuple
 
 from . import _native
 
-ADVICE_ON_LOSS = "Move or empty it in an on_upgrade method, and delete it one release later"
-_ADVICE_ON_VALUES = "Only a value in which that field holds its default can be read without it"
+ADVICE_ON_LOSS = (
+    "Move or empty it in an on_upgrade method, and delete it one release later. To drop it with "
+    "its data, name it in the class's REMOVED_FIELDS"
+)
+_ADVICE_ON_VALUES = (
+    "Only a value in which that field holds its default can be read without it, unless the "
+    "class names it in REMOVED_FIELDS"
+)
 
 _COLLECTIONS = (list, tuple, dict, set, frozenset)
 _MAY_BE_EMPTY = (int, float, str, bytes, *_COLLECTIONS)
@@ -43,6 +49,12 @@ class Default(NamedTuple):
 def is_empty(value: object) -> bool:
     """Return whether a value is None, zero or false, or has no elements."""
     return value is None or (isinstance(value, _MAY_BE_EMPTY) and not value)
+
+
+def removed_fields(cls: type) -> tuple[str, ...]:
+    """Return the fields or attributes that a class has deleted although they may hold data."""
+    names = getattr(cls, "REMOVED_FIELDS", ())
+    return (names,) if isinstance(names, str) else tuple(names)
 
 
 def is_model(cls: type) -> bool:
@@ -146,18 +158,16 @@ def build(
             if name in extra and name not in stored:  # the class has declared it since
                 stored[name] = extra.pop(name)
         given = {*stored.keys() & fields.keys(), *extra}.difference(unset)
-    values, invented = {}, False
+    values = {}
     for name, default in fields.items():
         if name in stored:
             values[name] = stored.pop(name)
         else:
             values[name] = copy.deepcopy(_missing_value(cls, name, default, is_lenient))
-            invented = invented or not is_empty(values[name])
     is_state = tolerance == Tolerance.EMPTY
     for name, value in stored.items():
         holds_nothing = name in defaults or (is_state and is_empty(value))
-        # A field that is dropped while another is invented may have been renamed.
-        if name and not is_lenient and (invented or not holds_nothing):
+        if name and not (is_lenient or holds_nothing or name in removed_fields(cls)):
             advice = ADVICE_ON_LOSS if is_state else _ADVICE_ON_VALUES
             raise TypeError(f"this program's {cls.__name__} has no field {name}. {advice}")
     if issubclass(cls, tuple):

@@ -22,7 +22,7 @@ from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, Typ
 
 from . import _native, _snapshots
 from ._calls import Call, Method, context
-from ._records import is_model
+from ._records import is_model, removed_fields
 from ._values import encode_readable, prefer_classes_of
 
 P = ParamSpec("P")
@@ -180,6 +180,7 @@ class Replicated:
     record the name, which is that of the class by default. `__init__` takes no arguments, and
     creates the same state on every node. With `oldest_version=2`, the class refuses data whose
     version in force is still 1; raise it when you delete the branches and hooks of older versions.
+    `REMOVED_FIELDS = ("notes",)` in the class drops a deleted attribute that still holds data.
     """
 
     _raft_name: ClassVar[str] = "objects"
@@ -406,7 +407,10 @@ class Runner:
     def restore(
         self, state: Replicated, snapshot: bytes, declaration: bytes | None, accepts_losses: bool
     ) -> None:
-        _snapshots.restore(vars(state), self._in_class, snapshot, declaration, accepts_losses)
+        attributes, removed = vars(state), removed_fields(self.cls)
+        _snapshots.restore(
+            attributes, self._in_class, snapshot, declaration, accepts_losses, removed
+        )
 
 
 def _detach(error: Exception) -> Exception:

@@ -48,6 +48,7 @@ def restore(
     snapshot: bytes,
     declaration: bytes | None,
     accepts_losses: bool,
+    removed: tuple[str, ...],
 ) -> None:
     """Give the attributes of a new instance their stored values. Its class provides `in_class`.
 
@@ -59,19 +60,11 @@ def restore(
     """
     stored = _native.decode(snapshot, Tolerance.ANY if accepts_losses else Tolerance.EMPTY)
     declared: dict[str, bool] = _native.decode(declaration) if declaration else {}
-    new = {name: it for name, it in in_class.items() if name not in declared and not name.isupper()}
-    invented = [
-        name for name, it in (new | attributes).items() if name not in stored and not is_empty(it)
-    ]
     for name in sorted(declared.keys() & stored.keys() - attributes.keys() - in_class.keys()):
         value = stored.pop(name)
-        if accepts_losses:
-            continue
-        if not (declared[name] or is_empty(value)):
+        if not (accepts_losses or declared[name] or is_empty(value) or name in removed):
             raise TypeError(f"this program makes no attribute {name}. {ADVICE_ON_LOSS}")
-        if invented:
-            raise TypeError(
-                f"this program lacks the attribute {name}, and has the new attribute "
-                f"{invented[0]}, which may be the same one renamed. {ADVICE_ON_LOSS}"
-            )
+    for name in removed:
+        if name not in attributes:
+            stored.pop(name, None)
     attributes.update(stored)

@@ -154,8 +154,6 @@ pub struct Sender {
     node: Handle<Untyped>,
     in_flight: InFlight,
     call_times: CallTimes,
-    /// The version of this program.
-    version: u32,
     arrivals: UnboundedReceiver<Request>,
     queue: VecDeque<Request>,
     /// The id of the current batch.
@@ -168,15 +166,13 @@ impl Sender {
     pub fn spawn(kind: Kind, node: Handle<Untyped>, shared: &Shared) -> UnboundedSender<Request> {
         let (requests, arrivals) = mpsc::unbounded_channel();
         let (queue, id) = (VecDeque::new(), RandomState::new().hash_one(Instant::now()));
-        let (in_flight, version) = (shared.in_flight.clone(), shared.version);
-        let call_times = shared.call_times.clone();
+        let (in_flight, call_times) = (shared.in_flight.clone(), shared.call_times.clone());
         tokio::spawn(
             Sender {
                 kind,
                 node,
                 in_flight,
                 call_times,
-                version,
                 arrivals,
                 queue,
                 id,
@@ -311,8 +307,7 @@ impl Sender {
     /// Completes a batch that was applied.
     async fn finish(&mut self, reply: Reply) {
         let is_incomplete = reply.is_empty() || reply.contains(&None);
-        let prefers_own = self.version > 1 && self.node.version() < Some(self.version);
-        let wants_own = prefers_own || reply.iter().flatten().any(results::is_exception);
+        let wants_own = reply.iter().flatten().any(results::is_exception);
         let mut trusts_own = true;
         // After a read barrier, the local replica has applied the batch, and its results agree with
         // the leader's.
@@ -332,7 +327,6 @@ impl Sender {
             request.promise.fulfill(results::choose(
                 leaders.next().flatten(),
                 own.next(),
-                prefers_own,
             ));
         }
     }

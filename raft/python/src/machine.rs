@@ -10,16 +10,15 @@ use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use raft::batteries::Objects;
-use raft::untyped::hooks::{FieldHashSteps, Hosting, Scheduling, Versioned, apply_and_hash};
-use raft::untyped::{FieldHashes, FieldPath, hash_bytes};
+use raft::untyped::hooks::{Hosting, Replies, StateDigestSteps, Scheduling, Versioned, apply_and_record};
+use raft::untyped::digests::{Digest, StateSummary};
 use raft::{At, Chunks, DigestSteps, Level, LogIndex, LogTime, StateMachine, Unreadable, Upgrade};
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::calls::{Batch, Call, CallTimes, InFlight};
 use crate::clock::Clock;
 use crate::results::{self, Computed};
 use crate::snapshot::{CLOCK, DECLARATION, END_OF_STATE, OBJECTS, PART_OF_STATE, Snapshot};
-use crate::values::hashes;
+use crate::values::digest;
 use crate::watchdog::Watchdog;
 use crate::{lock, pack};
 
@@ -73,12 +72,9 @@ pub struct Machine {
     shared: Arc<Shared>,
     objects: Arc<Mutex<Objects>>,
     instance: Py<PyAny>,
-    /// The field hashes of the instance as `__init__` created it, which identify attributes that
-    /// have their default values.
-    defaults: Arc<FieldHashes>,
-    /// The instance's field hashes, cached until its next method call, so that commands of the
-    /// batteries need no GIL.
-    hashes: Cell<Arc<OnceLock<FieldHashes>>>,
+    /// The instance's digest, cached until its next method call, so that commands of the batteries
+    /// need no GIL.
+    digest: Cell<Arc<OnceLock<StateSummary>>>,
     /// The encoded instance, cached until its next method call or until no digest holds it. A
     /// snapshot, which comes with a digest, can then reuse it.
     encoded: RefCell<Weak<Vec<u8>>>,
@@ -99,13 +95,12 @@ impl Machine {
         let instance = Python::attach(|py| {
             shared.runner.call_method0(py, "create").map_err(|error| report(py, "__init__", &error))
         });
-        let mut machine = Machine {
+        Machine {
             instance: instance.unwrap_or_else(|why| fail(why)),
             version_in_force: shared.version,
             shared,
             objects: Arc::default(),
-            defaults: Arc::default(),
-            hashes: Cell::default(),
+            digest: Cell::default(),
             encoded: RefCell::default(),
             clock: Clock::default(),
             at: At { index: LogIndex(0), place: 0, time: LogTime::default() },
@@ -113,9 +108,7 @@ impl Machine {
             accepts_losses: false,
             restored: Default::default(),
             why_unreadable: None,
-        };
-        machine.defaults = hashes::of_state(&machine.encode_state().unwrap_or_default()).into();
-        machine
+        }
     }
 
     /// Runs a batch of commands, or of queries if there is no `entry`. The error says why this program
@@ -178,9 +171,9 @@ impl Machine {
         }
     }
 
-    /// Invalidates the cached hashes and encoding, because the instance may change.
+    /// Invalidates the cached digest and encoding, because the instance may change.
     fn forget_encoding(&self) {
-        self.hashes.take();
+        self.digest.take();
         self.encoded.take();
     }
 
@@ -202,11 +195,9 @@ impl Machine {
 
     /// Encodes the instance, and returns what hashes it on any thread. A failure here only
     /// causes the warning `digest-failed`.
-    fn state_digest(&self) -> impl FnOnce() -> u64 + Send + use<> {
+    fn instance_digest(&self) -> impl FnOnce() -> u64 + Send + use<> {
         let state = self.encode_state().unwrap_or_else(|why| fail(why));
-        // From level 14 on, only what `field_hashes` would confirm may count as a difference.
-        let is_by_fields = self.level >= Level::FOURTEENTH;
-        move || if is_by_fields { hashes::of_state(&state).total() } else { xxh3_64(&state) }
+        move || digest::of_state(&state).digest.content
     }
 }
 
@@ -218,7 +209,7 @@ enum Stop {
 
 impl StateMachine for Machine {
     fn apply(&mut self, at: At, command: &[u8], reply: &mut Vec<u8>) {
-        if let Err(why) = self.apply_and_hash(at, command, reply, &mut FieldHashes::default()) {
+        if let Err(why) = self.apply_and_record(at, command, reply, &mut Replies::default()) {
             fail(format!("cannot apply entry {}: {why}; run a version that can", at.index));
         }
     }
@@ -344,11 +335,11 @@ impl StateMachine for Machine {
     }
 
     fn digest(&self) -> u64 {
-        self.state_digest()().wrapping_add(lock(&self.objects).digest())
+        self.instance_digest()().wrapping_add(lock(&self.objects).digest())
     }
 
     fn deep_digest(&mut self) -> DigestSteps {
-        Box::new(iter::once_with(self.state_digest()).chain(lock(&self.objects).deep_digest()))
+        Box::new(iter::once_with(self.instance_digest()).chain(lock(&self.objects).deep_digest()))
     }
 
     fn scheduling(&self) -> &dyn Scheduling {
@@ -387,40 +378,38 @@ impl Scheduling for Machine {
 }
 
 impl Versioned for Machine {
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: At,
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut Replies,
     ) -> Result<(), String> {
         let Some(batch) = Batch::decode(command) else {
-            return apply_and_hash(&mut *lock(&self.objects), at, command, reply, outcome);
+            return apply_and_record(&mut *lock(&self.objects), at, command, reply, outcome);
         };
         let batch = batch.map_err(|error| error.to_string())?;
         let results = self.run(&batch, Some(at.index.0), at.time)?;
-        let place = FieldPath::ROOT.at(at.place as u64);
-        results.iter().zip(0..).for_each(|(result, call)| result.add_to(place.at(call), outcome));
+        results.iter().for_each(|result| result.add_to(outcome));
         reply.extend(pack(&results::reply(&results, self.level >= Level::FOURTEENTH)));
         self.shared.in_flight.on_applied(batch.id, results);
         Ok(())
     }
 
-    fn field_hashes(&mut self) -> Option<FieldHashSteps> {
-        let (known, defaults) = (Arc::clone(self.hashes.get_mut()), Arc::clone(&self.defaults));
+    fn state_digest(&mut self, _: u32) -> Option<StateDigestSteps> {
+        let known = Arc::clone(self.digest.get_mut());
         // A state that cannot be stored must be compared too: the next program will replay its log.
         let approximate = |_| self.bytes_from("approximate").unwrap_or_default().into();
         let state = known.get().is_none().then(|| self.encode_state().unwrap_or_else(approximate));
         let objects = lock(&self.objects).deep_digest();
         Some(Box::new(iter::once_with(move || {
-            let mut hashes =
-                known.get_or_init(|| hashes::of_state(&state.unwrap_or_default())).clone();
-            hashes.mark_defaults(&defaults);
-            if !hashes.fields.is_empty() {
-                let place = FieldPath::ROOT.field(hash_bytes(b"the batteries"));
-                hashes.add(place, objects.fold(0, u64::wrapping_add));
+            let mut whole = known.get_or_init(|| digest::of_state(&state.unwrap_or_default())).clone();
+            if !whole.digest.is_missing() {
+                let batteries = Digest::opaque(0, objects.fold(0, u64::wrapping_add));
+                whole.add_field("the dictionaries, queues and locks", batteries);
+                whole.digest = whole.digest + batteries;
             }
-            hashes
+            whole
         })))
     }
 

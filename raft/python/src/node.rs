@@ -74,7 +74,7 @@ fn builder(py: Python<'_>, shared: &Arc<Shared>) -> PyResult<Builder<Untyped>> {
 
 /// Runs the runner's class on stored data, and returns the version that is in force there.
 #[pyfunction]
-pub fn check_deploy(py: Python<'_>, runner: Py<PyAny>, data: PathBuf) -> PyResult<u32> {
+pub fn check_deploy(py: Python<'_>, runner: Py<PyAny>, data: PathBuf) -> PyResult<(u32, u64)> {
     let shared = Shared { retained_objects: Some(Mutex::default()), ..Shared::new(py, runner)? };
     let shared = Arc::new(shared);
     let builder = builder(py, &shared)?;
@@ -88,7 +88,7 @@ pub fn check_deploy(py: Python<'_>, runner: Py<PyAny>, data: PathBuf) -> PyResul
             PyAssertionError::new_err(format!("cannot read a value of {name:?}: {why}"))
         })?;
     }
-    Ok(checked.stored_version)
+    Ok((checked.stored_version, checked.compared_entries))
 }
 
 /// The handles that exist once the library's node has started.
@@ -104,6 +104,8 @@ struct State {
     timeout: Duration,
     started: OnceLock<Started>,
     stop: Notify,
+    /// Why the clean stop does not protect the next deploy, although the node has not failed.
+    stop_failure: OnceLock<String>,
 }
 
 impl State {
@@ -130,7 +132,13 @@ impl State {
         started.fulfill(OperationOutcome::of(&()));
         let ended = tokio::select! {
             ended = handle.ended() => ended,
-            () = self.stop.notified() => handle.shutdown().await,
+            () = self.stop.notified() => match (handle.shutdown().await, handle.ended().await) {
+                (Err(unprotected), Ok(())) => {
+                    self.stop_failure.get_or_init(|| unprotected.to_string());
+                    Ok(())
+                }
+                (result, _) => result,
+            },
         };
         match ended {
             Ok(()) => OperationOutcome::of(&()),
@@ -171,6 +179,7 @@ impl Node {
             timeout: duration(options.timeout).min(MAX_TIMEOUT),
             started: OnceLock::new(),
             stop: Notify::new(),
+            stop_failure: OnceLock::new(),
         });
         let ((started, starting), (ended, running)) = (Promise::new(), Promise::new());
         running.abandon(); // the node logs its own failure
@@ -308,6 +317,10 @@ impl Node {
     /// Begins to stop the node, which completes `running`.
     fn stop(&self) {
         self.state.stop.notify_one();
+    }
+
+    fn stop_failure(&self) -> Option<String> {
+        self.state.stop_failure.get().cloned()
     }
 
     /// Ends this module's thread, and fails all operations that are still under way.

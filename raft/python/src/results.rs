@@ -4,10 +4,10 @@
 
 use bytes::Bytes;
 use pyo3::prelude::*;
-use raft::untyped::{Agreement, FieldHashes, FieldPath};
+use raft::untyped::hooks::Replies;
 
 use crate::pending::{Failure, OperationOutcome};
-use crate::values::hashes;
+use crate::values::{adapt_result, digest};
 
 /// The prefix of an exception in a reply, from level 14 on. The class's module, its name and the
 /// message follow, one per line. MessagePack never uses the first byte.
@@ -30,10 +30,15 @@ pub enum Computed {
 }
 
 impl Computed {
-    pub fn add_to(&self, place: FieldPath, outcome: &mut FieldHashes) {
+    /// Adds the result to its entry's outcome. An exception counts by its class only, since its
+    /// message may contain a memory address.
+    pub fn add_to(&self, outcome: &mut Replies) {
         match self {
-            Computed::Value(bytes) => hashes::add_result(bytes, place, outcome),
-            Computed::Raised(_, text) => hashes::add_exception(class_of(text), place, outcome),
+            Computed::Value(bytes) => {
+                let decode = |recorded: &[u8]| Some(digest::of_result(&adapt_result(recorded)?));
+                outcome.add(bytes, || digest::of_result(bytes), decode);
+            }
+            Computed::Raised(_, text) => outcome.add_bytes(&[RAISED, class_of(text).as_bytes()].concat()),
             Computed::Refused(_) => {}
         }
     }
@@ -79,12 +84,10 @@ pub fn is_exception(result: &Bytes) -> bool {
 }
 
 /// Chooses the caller's outcome from the leader's result and the local replica's. If there is no
-/// result from the leader, the local one must have been verified. `prefers_own` says that the
-/// leader's types may lack fields.
+/// result from the leader, the local one must have been verified.
 pub fn choose(
     leaders: Option<Bytes>,
     own: Option<Computed>,
-    prefers_own: bool,
 ) -> OperationOutcome {
     let Some(leaders) = leaders else {
         let why = "the command was applied, but this node has stopped or received a snapshot \
@@ -100,19 +103,6 @@ pub fn choose(
         }
         (Some(theirs), _) => OperationOutcome::Failed(Failure::RaisedAtLeader, theirs.into_owned()),
         _ if let Some(why) = leaders.strip_prefix(REFUSED) => refusal(why),
-        (None, Some(Computed::Value(own))) if prefers_own && extends(&own, &leaders) => {
-            OperationOutcome::Value(own)
-        }
         (None, _) => OperationOutcome::Value(leaders),
     }
-}
-
-/// Returns whether a newer version's result equals an older version's, apart from added fields.
-fn extends(newer: &[u8], older: &[u8]) -> bool {
-    let [newer, older] = [(newer, 1), (older, 0)].map(|(bytes, version)| {
-        let mut hashes = FieldHashes { version, ..FieldHashes::default() };
-        hashes::add_result(bytes, FieldPath::ROOT, &mut hashes);
-        hashes
-    });
-    newer.compare(&older) == Agreement::Equal
 }

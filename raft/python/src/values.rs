@@ -3,8 +3,7 @@
 //! Only exact built-in types and registered classes are accepted, because a subclass would come
 //! back as its base class. Decoding never imports anything.
 
-mod containers;
-pub mod hashes;
+pub mod digest;
 pub mod layout;
 mod read;
 mod registry;
@@ -60,7 +59,7 @@ pub fn encode<'py>(
 }
 
 /// Encodes the attributes of a replica. An object that they reference twice is decoded as one.
-/// With `approximates`, unsupported types are accepted, and the bytes serve only for hashes.
+/// With `approximates`, unsupported types are accepted, and the bytes serve only for digests.
 #[pyfunction]
 #[pyo3(signature = (attributes, marks_defaults = false, approximates = false))]
 pub fn encode_state<'py>(
@@ -89,6 +88,13 @@ pub fn verify_state(py: Python<'_>, bytes: &[u8], marks_defaults: bool) -> PyRes
 #[pyo3(signature = (bytes, tolerance = 0))]
 pub fn decode<'py>(py: Python<'py>, bytes: &[u8], tolerance: u8) -> PyResult<Bound<'py, PyAny>> {
     read::value(py, bytes, tolerance, Pace::default())
+}
+
+/// Returns a result that another program has encoded, with the fields that this one has.
+pub fn adapt_result(bytes: &[u8]) -> Option<Vec<u8>> {
+    const ANY_FIELDS: u8 = 2;
+    let adapt = |py: Python<'_>| write::value(&decode(py, bytes, ANY_FIELDS)?, "", Options::default());
+    Python::attach(adapt).ok()
 }
 
 /// Returns whether an encoded value has a type that no result may have below level 14.

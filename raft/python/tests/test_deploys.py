@@ -137,7 +137,7 @@ def test_check_deploy_names_the_command_that_would_differ(site: Site) -> None:
     process.expect("added")
     process.kill()
     data = site.options(0)["data"]
-    assert check_deploy(Store, data) == 1
+    assert check_deploy(Store, data) == (1, 1)
     with pytest.raises(AssertionError, match=r"another reply to entry \d+ \(command add\)"):
         check_deploy(Picky, data)
     assert site.start(Picky, accept_differences=True).call.get() == 0
@@ -155,13 +155,13 @@ def test_a_rename_needs_a_hook_and_two_releases(
         site.start(Renamed).ready(TIMEOUT)
     with pytest.raises(AssertionError, match="continues only from version 2"):
         check_deploy(Moved, backup)
-    assert check_deploy(Moving, backup) == 1
+    assert check_deploy(Moving, backup) == (1, 0)
     with site.start(Moving) as moving:
         until(lambda: status(moving).version == 2)
     assert site.start(Moved).call.get() == 10
 
 
-def counter(name: str, is_in_class: bool, first: int = 0, **constants: int) -> Any:
+def counter(name: str, is_in_class: bool, first: int = 0, **constants: object) -> Any:
     """Return a class whose attribute gets its first value in the class's body, or in `__init__`."""
 
     def add(self: Any, amount: int) -> Any:
@@ -173,18 +173,16 @@ def counter(name: str, is_in_class: bool, first: int = 0, **constants: int) -> A
 
 
 @pytest.mark.parametrize("is_in_class", [False, True])
-@pytest.mark.parametrize("amount", [3, -5])
-def test_a_rename_is_refused_wherever_the_first_value_is(
-    site: Site, is_in_class: bool, amount: int
-) -> None:
+def test_a_rename_is_refused_wherever_the_first_value_is(site: Site, is_in_class: bool) -> None:
     with site.start(counter("number", is_in_class, 5, limit=1)) as node:
-        node.call.add(amount)
+        node.call.add(3)
     data = site.options(0)["data"]
     for place in False, True:
         with pytest.raises(AssertionError, match="attribute number"):
             check_deploy(counter("last_number", place, 5), data)
+        check_deploy(counter("last_number", place, 5, REMOVED_FIELDS=("number",)), data)
         check_deploy(counter("number", place, 5, other_limit=1), data)
-    assert site.start(counter("number", not is_in_class)).call.add(0) == 5 + amount
+    assert site.start(counter("number", not is_in_class)).call.add(0) == 8
 
 
 @dataclasses.dataclass

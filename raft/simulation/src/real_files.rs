@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use std::{env, fmt};
 
-use messages::field_hashes::FieldHashes;
 use messages::{Level, LogTime};
 use servers::group::apply::disk_machine::engine::{Content, Database, Engine, ViewWriter};
 use servers::machine::disk::{Note, SyncJob};
@@ -164,14 +163,14 @@ impl Database for Mounted {
         self.database.query(query, now, reply)
     }
 
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: (Applied, SystemTime),
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut servers::machine::hooks::Replies,
     ) -> io::Result<Result<(), String>> {
-        self.database.apply_and_hash(at, command, reply, outcome)
+        self.database.apply_and_record(at, command, reply, outcome)
     }
 
     fn set_version(&mut self, version: u32) {

@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 use std::time::SystemTime;
 
-use messages::field_hashes::{FieldHashes, FieldPath, hash_bytes};
 use messages::{Level, LogTime};
 
+use crate::hooks::Replies;
 use crate::typed::Timer;
 use crate::{Applied, Upgrade};
 
@@ -78,18 +78,18 @@ pub trait DiskStateMachine: Sized + Send + 'static {
         reply: &mut Vec<u8>,
     ) -> io::Result<()>;
 
-    /// See [`apply_and_hash`](crate::hooks::Versioned::apply_and_hash), whose result is the
+    /// See [`apply_and_record`](crate::hooks::Versioned::apply_and_record), whose result is the
     /// inner one.
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         (at, now): (Applied, SystemTime),
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut Replies,
     ) -> io::Result<Result<(), String>> {
         let begin = reply.len();
         self.apply(at, now, command, reply)?;
-        outcome.add(FieldPath::ROOT.at(at.place as u64), hash_bytes(&reply[begin..]));
+        outcome.add_bytes(&reply[begin..]);
         Ok(Ok(()))
     }
 

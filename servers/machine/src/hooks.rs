@@ -2,12 +2,13 @@
 //! application needs none of this. A machine that wraps another passes each group on as a whole.
 
 use messages::LogIndex;
-use messages::field_hashes::{FieldHashes, FieldPath, hash_bytes};
+use messages::digests::{Digest, StateSummary, hash_bytes};
 
+pub use crate::replies::Replies;
 use crate::{Applied, StateMachine, defrag, typed};
 
-/// Like [`DigestSteps`], for [`Versioned::field_hashes`].
-pub type FieldHashSteps = Box<dyn Iterator<Item = FieldHashes> + Send>;
+/// The steps that compute a [`Versioned::state_digest`] on any thread. Their results are added up.
+pub type StateDigestSteps = Box<dyn Iterator<Item = StateSummary> + Send>;
 
 /// The cost and the timing of a machine's commands, by which a node decides when to run them.
 pub trait Scheduling {
@@ -120,21 +121,21 @@ pub trait Versioned {
     ///
     /// # Errors
     /// Says why this program cannot read the command. The node then takes the leader's state.
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: Applied,
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut Replies,
     ) -> Result<(), String>;
 
-    /// Like [`deep_digest`](StateMachine::deep_digest), with a hash for each field, so that programs with
-    /// different fields can be compared. `None` leaves it at that digest.
-    fn field_hashes(&mut self) -> Option<FieldHashSteps> {
+    /// Like [`deep_digest`](StateMachine::deep_digest), with the shape of the state and its fields.
+    /// `None` leaves it at that digest. `version` is that of the program.
+    fn state_digest(&mut self, _version: u32) -> Option<StateDigestSteps> {
         None
     }
 
-    /// Returns whether [`field_hashes`](Self::field_hashes) may be computed now, while a reply waits.
+    /// Returns whether a [`state_digest`](Self::state_digest) may be computed now, while a reply waits.
     /// A node of the library measures that itself.
     fn is_hashing_cheap(&mut self) -> bool {
         false
@@ -155,32 +156,34 @@ pub trait Versioned {
     fn accept_differences(&mut self) {}
 }
 
-/// Calls [`Versioned::apply_and_hash`], or else applies the command and hashes its reply's bytes.
+/// Calls [`Versioned::apply_and_record`], or else applies the command and adds its reply as bytes.
 ///
 /// # Errors
 /// Says why this program cannot read the command.
-pub fn apply_and_hash(
+pub fn apply_and_record(
     machine: &mut (impl StateMachine + ?Sized),
     at: Applied,
     command: &[u8],
     reply: &mut Vec<u8>,
-    outcome: &mut FieldHashes,
+    outcome: &mut Replies,
 ) -> Result<(), String> {
     if let Some(versioned) = machine.versioned_mut() {
-        return versioned.apply_and_hash(at, command, reply, outcome);
+        return versioned.apply_and_record(at, command, reply, outcome);
     }
     let begin = reply.len();
     machine.apply(at, command, reply);
-    outcome.add(FieldPath::ROOT.at(at.place as u64), hash_bytes(&reply[begin..]));
+    outcome.add_bytes(&reply[begin..]);
     Ok(())
 }
 
-/// Returns [`Versioned::field_hashes`], or else the deep digest. Only programs of the same version
-/// compare that, unless it is [stable](StateMachine::has_stable_digest).
-pub fn field_hashes(machine: &mut (impl StateMachine + ?Sized)) -> FieldHashSteps {
-    machine.versioned_mut().and_then(Versioned::field_hashes).unwrap_or_else(|| {
-        let (steps, is_stable) = (machine.deep_digest(), machine.has_stable_digest());
-        let steps = std::iter::once(0).chain(steps);
-        Box::new(steps.map(move |it| FieldHashes::of_digest(it, is_stable)))
+/// Returns [`Versioned::state_digest`], or else the deep digest. That proves a difference only between
+/// programs of the same version, unless it is [stable](StateMachine::has_stable_digest).
+pub fn state_digest(machine: &mut (impl StateMachine + ?Sized), version: u32) -> StateDigestSteps {
+    machine.versioned_mut().and_then(|it| it.state_digest(version)).unwrap_or_else(|| {
+        let shape = if machine.has_stable_digest() { u64::MAX } else { version.into() };
+        // The steps may divide the state otherwise in another program, so only their sum counts.
+        let step = |sum| Digest { shape: 0, content: sum, order: sum };
+        let steps = machine.deep_digest().map(step);
+        Box::new(std::iter::once(Digest::opaque(shape, 0)).chain(steps).map(StateSummary::from))
     })
 }

@@ -8,6 +8,7 @@ pub mod disk;
 pub mod disposal;
 pub mod headroom;
 pub mod hooks;
+mod replies;
 pub mod typed;
 
 use messages::{Level, LogIndex, LogTime};

@@ -86,8 +86,8 @@ pub fn perform<D: Disk>(
         BackgroundTask::MarkAsDisputed(is_disputed) => {
             snapshot_files.mark(DISPUTED_DATA, is_disputed).map(|()| None)
         }
-        BackgroundTask::HashState { index, steps } => {
-            Ok(Some(BackgroundEvent::StateHashed(index, hash_state(steps))))
+        BackgroundTask::HashState { index, hashed, steps } => {
+            Ok(Some(BackgroundEvent::StateHashed(index, hashed, hash_state(steps))))
         }
         // These are up to the driver, which has the state machine.
         BackgroundTask::Restore(_) | BackgroundTask::SelfCheck(_) => Ok(None),

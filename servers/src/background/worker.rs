@@ -335,10 +335,11 @@ where
                         .unwrap_or_else(|panic| Some(BackgroundEvent::NotDigested(check, panic.0)))
                 });
             }
-            BackgroundTask::HashState { index, steps } => self.spawn_check(move || {
+            BackgroundTask::HashState { index, hashed, steps } => self.spawn_check(move || {
                 let _copy = copy;
                 let digest = hash_state(steps.take_while(|_| checks.strong_count() > 0));
-                (checks.strong_count() > 0).then_some(BackgroundEvent::StateHashed(index, digest))
+                (checks.strong_count() > 0)
+                    .then_some(BackgroundEvent::StateHashed(index, hashed, digest))
             }),
             BackgroundTask::Scrub(only) => {
                 let (demand, mut pace) = (Arc::clone(&self.demand), CheckPacer::default());

@@ -1,13 +1,14 @@
 //! The slow work that a server leaves to the background worker, and its results.
 
-use messages::field_hashes::FieldHashes;
+use messages::digests::StateSummary;
 use messages::health::{ConsistencyCheck, StateDigest};
 use messages::outcomes::OutcomeRecord;
 use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
 use states::{DiskReadRange, Fetch, Log};
 
 use crate::group::outcomes::Program;
-use crate::machine::hooks::FieldHashSteps;
+use crate::group::outcomes::verifier::Hashed;
+use crate::machine::hooks::StateDigestSteps;
 use crate::machine::{Chunks, DigestSteps};
 use crate::storage::scrub::Found;
 use crate::storage::snapshot_files::{
@@ -70,8 +71,10 @@ pub enum BackgroundTask {
     HashState {
         /// The index after which the state was captured.
         index: LogIndex,
+        /// Whose state it is.
+        hashed: Hashed,
         /// The steps that compute the digest.
-        steps: FieldHashSteps,
+        steps: StateDigestSteps,
     },
     /// Replay this node's files into the result of `Server::empty_state`.
     /// `Server::on_self_check_result` follows.
@@ -127,7 +130,7 @@ pub enum BackgroundEvent {
     /// A deep digest is computed.
     Digested(StateDigest),
     /// The digest of the state after this entry is computed.
-    StateHashed(LogIndex, FieldHashes),
+    StateHashed(LogIndex, Hashed, StateSummary),
     /// The state machine has panicked in a deep digest.
     NotDigested(ConsistencyCheck, String),
     /// The snapshot at this position was scrubbed, or all files if `None`.

@@ -136,6 +136,8 @@ pub(crate) struct LocalSnapshots {
     disk_full_error: Option<String>,
     /// Index that an explicitly requested snapshot must cover, however little the log has grown.
     requested_index: LogIndex,
+    /// The same for a snapshot that can wait for this node's turn.
+    index_due_in_turn: LogIndex,
     /// Configured growth of the log after which a snapshot is taken, in bytes.
     configured_threshold: u64,
     /// Configured limit on the size of the log that is retained for lagging followers, in bytes.
@@ -280,6 +282,16 @@ impl LocalSnapshots {
         (index > LogIndex(0)).then_some(index)
     }
 
+    /// Requests a snapshot that covers `index`, once it is this node's turn.
+    pub fn request_in_turn(&mut self, index: LogIndex) {
+        self.index_due_in_turn = self.index_due_in_turn.max(index);
+    }
+
+    /// Forgets a snapshot whose task was dropped before it began.
+    pub fn cancel(&mut self) {
+        self.pending = None;
+    }
+
     /// Returns whether a requested snapshot has neither been installed nor failed yet.
     pub fn is_requested(&self) -> bool {
         self.requested_index > self.newest_position().index
@@ -341,7 +353,7 @@ impl LocalSnapshots {
                 || applier.bytes_since_snapshot() > self.log_bytes_allowed_after_snapshot()
                 || self.turns.may_begin(now, wall, MemberRank::of(replica))
         };
-        let is_due = (grown >= due_after && has_turn())
+        let is_due = ((grown >= due_after || self.index_due_in_turn > newest.index) && has_turn())
             || self.requested_index > newest.index
             || is_damaged
             || self.machine_failure.is_some()

@@ -172,6 +172,6 @@ pub(super) struct Conflict {
 }
 
 /// Returns whether listed hosts that are not members may have restored clusters of their own.
-pub(super) fn is_unconfirmed(context: &Context, own: &Report) -> bool {
+fn is_unconfirmed(context: &Context, own: &Report) -> bool {
     context.settings.takeover_state.unconfirmed == Some(own.cluster)
 }

@@ -39,10 +39,11 @@ pub fn read<M: StateMachine>(
     machine: M,
     until: Option<LogIndex>,
 ) -> Result<ReplayedNode<M>, OpenError> {
-    read_as(disk, cluster, machine, until, None)
+    read_as(disk, cluster, machine, until, None).map(|(node, _)| node)
 }
 
-/// Like [`read`], for an application, whose program must reproduce the recorded outcomes.
+/// Like [`read`], for an application, whose program must reproduce the recorded outcomes. Also
+/// returns the number of entries whose replies were compared.
 ///
 /// # Errors
 /// Also if the program cannot continue the state, or computes another result.
@@ -51,7 +52,7 @@ pub fn read_application<M: StateMachine>(
     cluster: ClusterId,
     machine: M,
     program: Program,
-) -> Result<ReplayedNode<M>, OpenError> {
+) -> Result<(ReplayedNode<M>, u64), OpenError> {
     read_as(disk, cluster, machine, None, Some(program))
 }
 
@@ -61,7 +62,7 @@ fn read_as<M: StateMachine>(
     machine: M,
     until: Option<LogIndex>,
     program: Option<Program>,
-) -> Result<ReplayedNode<M>, OpenError> {
+) -> Result<(ReplayedNode<M>, u64), OpenError> {
     let mut found = storage::inspect(disk)?;
     if let Some(until) = until {
         let is_damaged = matches!(found.verdict, LogVerdict::Damaged(_));
@@ -121,6 +122,7 @@ impl<M: StateMachine> ReplayedNode<M> {
         let log = Log::recovered_after_snapshot(&self.meta, entries);
         let applier = Applier::new(self.state, Some(&self.meta));
         apply_all(applier, &log, |_| unreachable!("all entries are in memory"))
+            .map(|(node, _)| node)
     }
 }
 
@@ -128,9 +130,10 @@ fn apply_all<M: StateMachine>(
     mut applier: Applier<M>,
     log: &Log,
     read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, storage::WalError>,
-) -> Result<ReplayedNode<M>, OpenError> {
+) -> Result<(ReplayedNode<M>, u64), OpenError> {
     // Keep the usual apply budget, since each step is one transaction of an on-disk state machine.
     applier.apply_and_verify(log, ServerSettings::default().apply_budget, read)?;
     let meta = meta_at_applied_index(log, &applier).expect("the log holds what was applied");
-    Ok(ReplayedNode { meta, state: applier.into_state() })
+    let compared = applier.deployment.verifier().map_or(0, |it| it.compared_entries);
+    Ok((ReplayedNode { meta, state: applier.into_state() }, compared))
 }

@@ -9,7 +9,7 @@ use states::{Micros, Time};
 use succession::TakeoverState;
 
 use super::host_reachability::MAX_SLOW_HOST_WAIT;
-use super::neighbours::{Conflict, Neighbours, is_unconfirmed};
+use super::neighbours::{Conflict, Neighbours};
 use super::probe_round::ProbeRound;
 use super::stray_calls::StrayCalls;
 use super::{

@@ -30,6 +30,7 @@ pub struct Published {
     history: Mutex<History>,
     disk_usage: Mutex<DiskUsage>,
     machine_directory: Mutex<Option<PathBuf>>,
+    stop_failure: Mutex<Option<String>>,
     observer: Mutex<Observer>,
 }
 
@@ -44,6 +45,7 @@ impl Published {
             history: Mutex::default(),
             disk_usage: Mutex::default(),
             machine_directory: Mutex::default(),
+            stop_failure: Mutex::default(),
             observer: Mutex::default(),
         }
     }
@@ -122,6 +124,15 @@ impl Published {
 
     pub(crate) fn set_disk_usage(&self, usage: DiskUsage) {
         *lock(&self.disk_usage) = usage;
+    }
+
+    pub(crate) fn set_stop_failure(&self, why: String) {
+        *lock(&self.stop_failure) = Some(why);
+    }
+
+    /// Returns why the node's clean stop does not protect the next deploy, if it does not.
+    pub fn stop_failure(&self) -> Option<String> {
+        lock(&self.stop_failure).clone()
     }
 
     pub(crate) fn set_machine_directory(&self, directory: Option<&Path>) {

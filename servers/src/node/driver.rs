@@ -206,6 +206,10 @@ impl<M: StateMachine + 'static> Driver<M> {
                 self.parts.background_worker.demand().note_client_waiting(now());
                 self.dispatch_outbox();
                 if is_saved {
+                    if let Some(why) = self.parts.server.stop_failure() {
+                        crate::os::log::warn!("{why}");
+                        self.parts.mailbox.published().set_stop_failure(why);
+                    }
                     return Ok(());
                 }
             }

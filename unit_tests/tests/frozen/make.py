@@ -62,9 +62,12 @@ VOTE = (4, 8, False, 1_700_000_000_000_000, 2)
 SNAPSHOT_PART = (4, 7, SNAPSHOT_META, 2**32, 65_536, BLOB)
 SNAPSHOT_PART_REPLY = (5, position(70_000, 300), 131_072)
 HEALTH_WITHOUT_CONSENT = (12, [], [], False, (1,), False, False, b"", [], 0)
-HASHES = (300, [(2, 2**64 - 1, False, 300), (70_000, 0, True, 300)])
-RECORD = (10, HASHES)
-DIGESTS = [(10 + kind, HASHES, (kind,), HASHES) for kind in (2, 3, 4)]
+NO_HASHES = (0, [(1, 0, False)])
+RECORD = (10, NO_HASHES, (1,), NO_HASHES, 300, b"\x02ok")
+DIGEST = (2**64 - 1, 70_000, 0)
+DIGESTS = [(10 + kind, NO_HASHES, (kind,), NO_HASHES, 300, b"\x02ok", DIGEST, [7]) for kind in (2, 3, 4)]
+FINISHED = (15, *DIGESTS[1][1:], True)
+HASHES_OF_0_6 = (300, [(2, 2**64 - 1, False, 300), (70_000, 0, True, 300)])
 HEALTH_WITHOUT_SENTINEL = (
     12,
     [(300, 70_000, (1,)), (9, 300, (3,))],
@@ -193,8 +196,8 @@ VALUES = {
     "content/health/slow_disk": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (2,)),
     "content/health/slow_links": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (3,)),
     "content/health/held_up": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (4,)),
-    "content/outcomes/records": (15, (1, (9, 300, [RECORD, *DIGESTS]), 70_000)),
-    "content/outcomes/request": (15, (2, 300, True)),
+    "content/outcomes/records": (15, (1, (9, 300, [RECORD, *DIGESTS, FINISHED]), 70_000)),
+    "content/outcomes/request": (15, (2, 300, True, 70_000)),
     "content/outcomes/repair": (15, (3, 70_000, DIGESTS[0])),
     "content/link_trial/timed_out": (16, (1, 70_000)),
     "content/link_trial/start": (16, (2, 300)),
@@ -222,18 +225,22 @@ OLDER = {
     "envelope/forward": envelope(FORWARD_WITHOUT_FIRST),
     "content/health": HEALTH_WITHOUT_SENTINEL,
     "content/introduction/generation": (8, [300, 70_000], 9, 300),
+    "content/outcomes/records": (15, (1, (9, 300, [(10, HASHES_OF_0_6), (13, HASHES_OF_0_6, (3,), HASHES_OF_0_6)]), 70_000)),
+    "content/outcomes/request": (15, (2, 300, True)),
 }
 
 
 NO_SITES = [[], []]
+NO_MANDATE = (0, 0, 0)
 OMITTED = [
     (MEMBERSHIP, (0, [], [], [], 0)),
     (([],), (0, [], [], [], 0)),
     (MEMBERSHIP_CHANGING, (0,)),
-    (ROLES, ([], [], NO_SITES, [])),
-    (([], []), ([], [], NO_SITES, [])),
-    (VALUES["payload/roles/standbys"][1], (NO_SITES, [])),
-    (VALUES["payload/roles/sites"][1], ([],)),
+    (ROLES, ([], [], NO_SITES, [], NO_MANDATE)),
+    (([], []), ([], [], NO_SITES, [], NO_MANDATE)),
+    (VALUES["payload/roles/standbys"][1], (NO_SITES, [], NO_MANDATE)),
+    (VALUES["payload/roles/sites"][1], ([], NO_MANDATE)),
+    (VALUES["payload/roles/inherited"][1], (NO_MANDATE,)),
     (SNAPSHOT_META, ([], ([], []))),
     (VALUES["snapshot_meta/fenced"], (([], []),)),
     (FORWARD, (0, 0)),
@@ -254,7 +261,8 @@ OMITTED = [
     *((VALUES[f"content/health/{kind}"], ((1,),) * 4) for kind in ("consent", "held_by_setting", "held_by_archiver")),
     *((VALUES[f"content/health/{kind}"], ((1,),) * 3) for kind in ("reluctant", "set_aside", "disputed")),
     *((VALUES[f"content/health/{kind}"], ((1,),)) for kind in ("slow_disk", "slow_links", "held_up")),
-    (RECORD, ((1,), (0, []))),
+    (RECORD, ((0, 0, 0), [], False)),
+    *((record, (False,)) for record in DIGESTS),
 ]
 
 

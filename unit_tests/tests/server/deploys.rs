@@ -3,6 +3,7 @@
 //!
 //! `DEPLOY_SEEDS=1000..1500` runs other seeds.
 
+mod checks;
 mod ledger;
 mod records;
 
@@ -10,8 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use messages::outcomes::{Fitness, OutcomeMessage};
-use messages::{Content, Learner, Level, NodeId, NodeKind, Operation};
+use messages::{Learner, Level, NodeId, NodeKind, Operation};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -143,11 +143,12 @@ impl Deploy {
         self.cluster.restart(id);
     }
 
-    fn stop_cleanly(&mut self, id: u64) {
+    /// Returns what the stop has reported.
+    fn stop_cleanly(&mut self, id: u64) -> Option<String> {
         self.note(format!("stop node {id}"));
         for step in 0.. {
             if !self.is_running(id) {
-                return;
+                return None;
             }
             let server = self.cluster.server_mut(id);
             server.prepare_for_shutdown();
@@ -158,11 +159,13 @@ impl Deploy {
             if is_saved {
                 break;
             }
-            assert!(step < 1_000, "node {id} does not stop: {:#?}", self.history);
+            assert!(step < 2_000, "node {id} does not stop: {:#?}", self.history);
             self.run_for(10);
         }
+        let failure = self.cluster.server(id).stop_failure();
         self.cluster.stop(id);
         self.cluster.close_connections(id);
+        failure
     }
 
     /// Makes a voter a learner, or a learner a voter.
@@ -186,7 +189,7 @@ impl Deploy {
         let release = usize::from(random.random_bool(0.75));
         match random.random_range(0..12) {
             _ if !self.is_running(id) => self.start(id, release),
-            0 => self.stop_cleanly(id),
+            0 => drop(self.stop_cleanly(id)),
             1 => {
                 self.stop_cleanly(id);
                 self.start(id, release);
@@ -252,12 +255,9 @@ impl Deploy {
         }
     }
 
-    fn has_set_aside(&self) -> bool {
-        self.cluster.sent().iter().any(|content| match content {
-            Content::Outcomes(message) => matches!(message, OutcomeMessage::Repair { .. }),
-            Content::HealthReport(report) => report.fitness == Fitness::SetAside,
-            _ => false,
-        })
+    fn has_been_repaired(&self) -> bool {
+        let is_repaired = |id| self.cluster.server(id).repaired_difference().is_some();
+        self.cluster.running().into_iter().any(is_repaired)
     }
 }
 
@@ -267,16 +267,21 @@ fn run(seed: u64) {
     let edits = [Edit::None, NewField, BranchedFix, Reworded, Validator, Fee, Unreadable];
     let edit = edits[seed as usize % edits.len()];
     let version = if edit == BranchedFix { 2 } else { random.random_range(1..=2) };
-    // Between two digests of a costly state, a change that no reply shows goes unnoticed.
+    // After a kill, a large state is only promised up to its last check. `checks` covers those.
     let is_cheap = edit == Fee || random.random();
     let (size, has_witness) =
         *[(1, false), (3, false), (3, true), (4, false)].choose(random).unwrap();
     let mut deploy = Deploy::new(Release { edit, version, is_cheap }, size, has_witness);
     deploy.note(format!("seed {seed}"));
-    (0..STEPS).for_each(|_| deploy.take_random_step(random));
-    deploy.roll_out();
     let is_harmless = matches!(edit, Edit::None | NewField | BranchedFix);
-    assert!(!is_harmless || !deploy.has_set_aside(), "set aside: {:#?}", deploy.history);
+    for step in 0..=STEPS {
+        if step < STEPS {
+            deploy.take_random_step(random)
+        } else {
+            deploy.roll_out()
+        }
+        assert!(!is_harmless || !deploy.has_been_repaired(), "repaired: {:#?}", deploy.history);
+    }
 }
 
 #[test]

@@ -1,18 +1,19 @@
 //! The values whose encoding is frozen: all of `values.txt`, `older.txt` and `frames.txt` in
 //! `tests/frozen`, as Rust has them.
 
+mod outcomes;
+
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use messages::field_hashes::{FieldHash, FieldHashes};
 use messages::frame::Header;
 use messages::health::{
     CheckDepth, ConsistencyCheck, DataCondition, Handicap, HealthReport, RefusedClients,
     StateDigest, UpgradeConsent,
 };
 use messages::link_trials::TrialMessage;
-use messages::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange, OutcomeRecord};
+use messages::outcomes::Fitness;
 use messages::wire::{self, Decode, Encode};
 use messages::{
     AppendEntries, AppendEntriesReply, AppendOutcome, BatchOrigin, Boot, ClusterId, CommandNumber,
@@ -396,21 +397,9 @@ fn server_cases() -> Vec<Case> {
         case("content/health/slow_disk", handicapped(Handicap::SlowDisk)),
         case("content/health/slow_links", handicapped(Handicap::SlowLinks)),
         case("content/health/held_up", handicapped(Handicap::HeldUp)),
-        case("content/outcomes/records", {
-            let kinds =
-                [DigestKind::Absent, DigestKind::Cheap, DigestKind::Costly, DigestKind::Pending];
-            let records = [10, 12, 13, 14].into_iter().zip(kinds).map(outcome_record).collect();
-            let range = OutcomeRange { after: LogIndex(9), through: LogIndex(300), records };
-            Content::Outcomes(OutcomeMessage::Records { range, decided: LogIndex(70_000) })
-        }),
-        case(
-            "content/outcomes/request",
-            Content::Outcomes(OutcomeMessage::Request { after: LogIndex(300), wants_digest: true }),
-        ),
-        case("content/outcomes/repair", {
-            let claim = outcome_record((12, DigestKind::Cheap));
-            Content::Outcomes(OutcomeMessage::Repair { applied: LogIndex(70_000), claim })
-        }),
+        case("content/outcomes/records", outcomes::records()),
+        case("content/outcomes/request", outcomes::request(70_000)),
+        case("content/outcomes/repair", outcomes::repair()),
         case(
             "content/link_trial/timed_out",
             Content::LinkTrial(TrialMessage::TimedOut { bytes: 70_000 }),
@@ -574,6 +563,8 @@ pub fn older_cases() -> Vec<Case> {
         case("envelope/raft", envelope(0, raft(pre_vote(0)))),
         case("content/health", health("")),
         case("content/introduction/generation", introduction(300, &[], 0)),
+        case("content/outcomes/records", outcomes::records_with_hashes()),
+        case("content/outcomes/request", outcomes::request(0)),
     ]
 }
 
@@ -629,14 +620,6 @@ fn handicapped(handicap: Handicap) -> Content {
 
 fn with_fitness(fitness: Fitness) -> Content {
     Content::HealthReport(HealthReport { fitness, ..HealthReport::default() })
-}
-
-fn outcome_record((index, kind): (u64, DigestKind)) -> OutcomeRecord {
-    let field = |path, hash, is_default| FieldHash { path, hash, count: 300, is_default };
-    let fields = vec![field(2, u64::MAX, false), field(70_000, 0, true)];
-    let outcome = FieldHashes { version: 300, fields };
-    let digest = if kind == DigestKind::Absent { FieldHashes::default() } else { outcome.clone() };
-    OutcomeRecord { index: LogIndex(index), outcome, kind, digest }
 }
 
 fn checking(condition: DataCondition) -> Content {

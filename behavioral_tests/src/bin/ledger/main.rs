@@ -79,7 +79,7 @@ impl<F: Fields, C: Command, const VERSION: u32, const OLDEST: u32> Application
     for Ledger<F, C, VERSION, OLDEST>
 {
     type Command = C;
-    type Reply = String;
+    type Reply = (String, Option<F::Row>);
     type Query = ();
     type Answer = (u64, Vec<(u64, f64)>);
 
@@ -94,15 +94,15 @@ impl<F: Fields, C: Command, const VERSION: u32, const OLDEST: u32> Application
 impl<F: Fields, C: Command, const VERSION: u32, const OLDEST: u32> MemoryMachine
     for Ledger<F, C, VERSION, OLDEST>
 {
-    fn apply(&mut self, _: At, command: C) -> String {
+    fn apply(&mut self, _: At, command: C) -> Self::Reply {
         let ((id, is_new), has_new_logic) = (command.get(), Self::has_new_logic());
         if id % 2 == 1 && RELEASE.is_strict && has_new_logic {
-            return "refused".to_owned();
+            return ("refused".to_owned(), None);
         }
         let fee = if has_new_logic { RELEASE.fee } else { FIRST_FEE };
         let row = Row::new(id, (0.1 + fee + if is_new { 10.0 } else { 0.0 }) * Self::unit());
         self.rows().into_iter().zip([row]).for_each(|(rows, row)| rows.push(row));
-        RELEASE.word.clone()
+        (RELEASE.word.clone(), Some(Row::new(id, 0.0)))
     }
 
     fn query(&self, (): ()) -> Self::Answer {
@@ -128,7 +128,7 @@ async fn answer<A: Application<Command: Command, Query = ()>>(
     match Vec::from_iter(line.split(' '))[..] {
         ["write", id, kind] => {
             match node.propose(Command::new(id.parse().expect("an id"), kind == "new")).await {
-                Ok(reply) => json!({ "reply": reply }),
+                Ok(reply) => json!({ "reply": json!(reply)[0] }),
                 Err(ProposeError::NotApplied(why)) => json!({ "not_applied": why }),
                 Err(error @ ProposeError::UnreadableReply(_)) => {
                     json!({ "lost": error.to_string() })
@@ -193,6 +193,7 @@ async fn main() -> Result<()> {
         ("both", None, 2, 1) => serve::<Both, Put, 2, 1>().await,
         ("moved", None, 1, 1) => serve::<Moved, Put, 1, 1>().await,
         ("moved", None, 2, 2) => serve::<Moved, Put, 2, 2>().await,
+        ("moved and five", None, 3, 2) => serve::<MovedAndFive, Put, 3, 2>().await,
         ("neither", None, 2, 1) => serve::<Neither, Put, 2, 1>().await,
         other => bail!("this program was not built for {other:?}"),
     }

@@ -102,6 +102,7 @@ fields! { ItemsAndZero: items = items; extra = u64; }
 fields! { ItemsAndFive: items = items; extra = Five; }
 fields! { Both: items = items; moved = moved; }
 fields! { Moved: moved = moved; }
+fields! { MovedAndFive: moved = moved; extra = Five; }
 fields! { Neither: }
 
 #[derive(Serialize, Deserialize)]

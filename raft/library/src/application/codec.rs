@@ -17,8 +17,7 @@ use servers::machine::typed::{ALTERED, AT_ENTRY_TIME, Timer};
 use servers::os::panics::catch;
 
 use super::digest::fingerprint;
-use super::fields::Fields;
-use super::losses::{self, Loss};
+use super::losses::{self, Loss, MayDrop};
 use super::nesting::{MAX_DECODED_DEPTH, MAX_DEPTH, SHALLOW_DEPTH, on_large_stack};
 use super::stored_fields::{LoadVerdict, StoredFields};
 use super::{Application, Untyped, context, exact};
@@ -155,29 +154,6 @@ pub fn decode<A: Application, T: DeserializeOwned + Send>(bytes: &[u8]) -> Resul
     }
 }
 
-/// Decodes a reply that another version of the application may have made, on any thread. Fails if
-/// the reply lacks a field, even if serde has a default for it.
-pub fn decode_foreign_reply<A: Application>(bytes: &[u8]) -> Result<A::Reply, String> {
-    if is_untyped::<A>() {
-        return decode::<A, _>(bytes);
-    }
-    with_stack_for(bytes, || {
-        let reply = read(bytes)?;
-        let own = encode_like(bytes, &reply)?;
-        if own == bytes {
-            return Ok(reply);
-        }
-        let missing = match read::<Fields>(&own)?.missing_in(&read(bytes)?) {
-            None => return Ok(reply),
-            Some("") => "an element".to_owned(),
-            Some(name) => format!("the field `{name}`"),
-        };
-        Err(cannot_decode::<A::Reply>(format_args!(
-            "another version of the application has made this reply, without {missing}"
-        )))
-    })
-}
-
 /// Runs `decode` on this thread if the encoded value is not deeply nested, and otherwise on a
 /// thread with a large stack.
 fn with_stack_for<T: Send>(
@@ -202,14 +178,13 @@ pub fn read_with<'de, S: DeserializeSeed<'de>>(
     read_seed(bytes, MAX_DECODED_DEPTH, seed)
 }
 
-/// Like [`read`], but also reports any stored data that decoding has lost. With
-/// `allows_more_fields`, dropping whole fields does not count as a loss.
+/// Like [`read`], but also reports any stored data that decoding has lost.
 pub fn read_and_compare<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
-    allows_more_fields: bool,
+    may_drop: MayDrop,
 ) -> Result<(T, Option<Loss>), String> {
     let value = read(bytes)?;
-    let loss = losses::find(bytes, &encode_like(bytes, &value)?, allows_more_fields)?;
+    let loss = losses::find(bytes, &encode_like(bytes, &value)?, may_drop)?;
     Ok((value, loss))
 }
 
@@ -217,17 +192,15 @@ pub fn read_and_compare<T: Serialize + DeserializeOwned>(
 pub fn read_and_check<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     stored: &StoredFields,
-    allows_more_fields: bool,
+    may_drop: MayDrop,
 ) -> Result<(T, Option<Loss>), String> {
     let value = read(bytes)?;
-    let check = |own| stored.check(&own, allows_more_fields);
+    let check = |own| stored.check(&own, may_drop);
     let loss = match StoredFields::of(&value).map_or(LoadVerdict::Unknown, check) {
         LoadVerdict::Kept => None,
         // Types with the same encoding, such as an array and a list, may have different hashes.
         LoadVerdict::Lost(loss) => (encode_like(bytes, &value)? != bytes).then_some(loss),
-        LoadVerdict::Unknown => {
-            losses::find(bytes, &encode_like(bytes, &value)?, allows_more_fields)?
-        }
+        LoadVerdict::Unknown => losses::find(bytes, &encode_like(bytes, &value)?, may_drop)?,
     };
     Ok((value, loss))
 }

@@ -3,12 +3,14 @@
 use std::fmt;
 
 use messages::Level;
-use messages::field_hashes::{FieldHashes, hash_bytes};
+use messages::digests::hash_bytes;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, Visitor};
+use servers::machine::hooks::Replies;
 use servers::os::panics::catch;
 
-use super::{Application, codec, context, field_hashes};
+use super::losses::MayDrop;
+use super::{Application, codec, context, state_digest};
 use crate::At;
 
 /// The prefix of the placeholder that a leader appends instead of a command that it cannot decode.
@@ -31,12 +33,12 @@ pub struct ApplyRules {
 
 impl ApplyRules {
     /// Decodes a command, passes it to `run`, and appends the encoded reply. If `outcome` is given,
-    /// the reply's hashes are added to it, and the command must decode without loss. The inner
+    /// the reply is added to it, and the command must decode without loss. The inner
     /// error says why the command cannot be decoded.
     pub fn apply<A: Application, E>(
         self,
-        (at, command): (At, &[u8]),
-        (reply, outcome): (&mut Vec<u8>, Option<&mut FieldHashes>),
+        command: &[u8],
+        (reply, outcome): (&mut Vec<u8>, Option<&mut Replies>),
         run: impl FnOnce(A::Command) -> Result<A::Reply, E>,
     ) -> Result<Result<(), String>, E> {
         if command.starts_with(REFUSED_PREFIX) {
@@ -53,16 +55,24 @@ impl ApplyRules {
                 }
             };
         let result = context::with_version(self.version, || run(command))?;
+        let begin = reply.len();
         codec::append_reply::<A>(&result, self.level, reply);
-        outcome.into_iter().for_each(|outcome| field_hashes::add_reply(&result, at.place, outcome));
+        if let Some(outcome) = outcome {
+            let decode = |recorded: &[u8]| {
+                let recorded = catch(|| codec::read::<A::Reply>(recorded)).ok()?.ok()?;
+                Some(state_digest::of(&recorded).digest)
+            };
+            outcome.add(&reply[begin..], || state_digest::of(&result).digest, decode);
+        }
         Ok(Ok(()))
     }
 }
 
 fn read_strictly<A: Application>(command: &[u8]) -> Result<A::Command, String> {
+    let may_drop = MayDrop { all: false, named: A::REMOVED_FIELDS };
     // The proposer's `Deserialize` accepted the command, but this program's may assert more, and
     // panic.
-    let read = catch(|| codec::read_and_compare(command, false));
+    let read = catch(|| codec::read_and_compare(command, may_drop));
     match read.unwrap_or_else(|panic| Err(panic.0))? {
         (command, None) => Ok(command),
         (_, Some(loss)) => Err(loss.to_string()),

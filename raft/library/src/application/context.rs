@@ -3,17 +3,16 @@
 
 use std::cell::{Cell, RefCell};
 
-use messages::field_hashes::FieldHashes;
+use messages::digests::{Digest, StateSummary};
 use serde::Serialize;
 
-use super::field_hashes;
+use super::state_digest;
 
 thread_local! {
     static VERSION: Cell<Option<u32>> = const { Cell::new(None) };
     static IGNORES_TIME: Cell<bool> = const { Cell::new(false) };
-    /// `Some` while a node is calling `digest`. Receives the field hashes from which the default
-    /// implementation computes the digest.
-    static HASHES: RefCell<Option<FieldHashes>> = const { RefCell::new(None) };
+    /// `Some` while a node is calling `digest`. Receives the result of the default implementation.
+    static DIGEST: RefCell<Option<StateSummary>> = const { RefCell::new(None) };
 }
 
 /// Runs a cleanup even if the application's code panics.
@@ -49,24 +48,23 @@ pub fn ignore_time() {
     IGNORES_TIME.set(true);
 }
 
-/// Calls a state machine's `digest`. Returns a hash for each field if it is the default
-/// implementation, and otherwise only the digest. A custom digest must be respected, since it may
-/// exclude parts of the state on purpose.
-pub fn hashes_of(digest: impl FnOnce() -> u64, is_stable: bool) -> FieldHashes {
-    let _reset = OnExit(|| HASHES.set(None));
-    HASHES.set(Some(FieldHashes::default()));
-    let digest = digest();
-    let hashes =
-        HASHES.take().filter(|hashes| !hashes.fields.is_empty() && hashes.total() == digest);
-    hashes.unwrap_or_else(|| FieldHashes::of_digest(digest, is_stable))
+/// Calls a state machine's `digest`. Only the default implementation gives the shape and the fields. A
+/// custom digest must be respected, since it may exclude parts of the state on purpose.
+pub fn digest_of(digest: impl FnOnce() -> u64, is_stable: bool) -> StateSummary {
+    let _reset = OnExit(|| DIGEST.set(None));
+    DIGEST.set(Some(StateSummary::default()));
+    let checksum = digest();
+    let is_default = |it: &StateSummary| !it.digest.is_missing() && it.digest.content == checksum;
+    let shape = if is_stable { u64::MAX } else { 0 };
+    DIGEST.take().filter(is_default).unwrap_or_else(|| Digest::opaque(shape, checksum).into())
 }
 
-/// If called from within [`hashes_of`], records the state's field hashes and returns their total as
-/// the digest. Otherwise returns `None`.
+/// If called from within [`digest_of`], records the state's digest and returns its content. Otherwise
+/// returns `None`.
 pub fn digest_if_collecting(state: &impl Serialize) -> Option<u64> {
-    HASHES.take()?;
-    let hashes = field_hashes::of_state(state);
-    let total = hashes.total();
-    HASHES.set(Some(hashes));
-    Some(total)
+    DIGEST.take()?;
+    let found = state_digest::of(state);
+    let content = found.digest.content;
+    DIGEST.set(Some(found));
+    Some(content)
 }

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use messages::field_hashes::FieldHashes;
 use servers::group::apply::disk_machine::{OnDisk, on_disk};
 use servers::machine::disk::{DiskStateMachine, Note, SyncJob};
+use servers::machine::hooks::Replies;
 use servers::machine::typed::Timer;
 
 use super::host::Hosted;
@@ -140,12 +140,10 @@ impl<M: DiskMachine> TypedDiskMachine<M> {
         &mut self,
         (at, now): (At, SystemTime),
         command: &[u8],
-        out: (&mut Vec<u8>, Option<&mut FieldHashes>),
+        out: (&mut Vec<u8>, Option<&mut Replies>),
     ) -> io::Result<Result<(), String>> {
         self.machine.with_mut(|machine| {
-            self.host
-                .rules
-                .apply::<M, _>((at, command), out, |command| machine.apply(at, now, command))
+            self.host.rules.apply::<M, _>(command, out, |command| machine.apply(at, now, command))
         })
     }
 }
@@ -182,12 +180,12 @@ impl<M: DiskMachine> DiskStateMachine for TypedDiskMachine<M> {
         read.map_err(|why| io::Error::other(commands::fatal_message(at, &why)))
     }
 
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: (At, SystemTime),
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut Replies,
     ) -> io::Result<Result<(), String>> {
         self.run(at, command, (reply, Some(outcome)))
     }

@@ -7,11 +7,12 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
-use messages::field_hashes::{FieldPath, hash_bytes, hash_float, hash_integer};
+use messages::digests::{hash_bytes, hash_float, hash_integer};
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 
 use super::codec::read_with;
+use super::field_path::FieldPath;
 
 /// Maximum number of characters of a name to show in a message. A name may be a long map key.
 const MAX_NAME_CHARS: usize = 60;
@@ -23,9 +24,6 @@ pub enum Loss {
     Field(String),
     /// The program decodes a value in this field as a different value.
     Value(String),
-    /// The program lacks this field, which holds its default, and has a new field that may have
-    /// another value. The field may have been renamed.
-    Replaced(String),
 }
 
 impl fmt::Display for Loss {
@@ -33,17 +31,34 @@ impl fmt::Display for Loss {
         match self {
             Loss::Field(name) => write!(f, "this program has no place for the field {name:?}"),
             Loss::Value(name) => write!(f, "this program would change a value in {name:?}"),
-            Loss::Replaced(name) => write!(
-                f,
-                "this program lacks the field {name:?}, and has a new field that may change its value"
-            ),
         }
     }
 }
 
+/// The stored fields that a program may lack although they hold data.
+#[derive(Clone, Copy, Default)]
+pub struct MayDrop {
+    /// Any field, since a later version has stored it, and nothing may use its new fields yet.
+    pub all: bool,
+    /// See [`Application::REMOVED_FIELDS`](super::Application::REMOVED_FIELDS).
+    pub named: &'static [&'static str],
+}
+
+impl MayDrop {
+    /// Returns whether that includes the field to which these names lead, which dots separate.
+    pub fn path(self, names: &str) -> bool {
+        self.all || self.named.iter().any(|it| format!(".{names}.").contains(&format!(".{it}.")))
+    }
+
+    /// Like [`path`](Self::path), for an encoding in which the names cannot be told from keys.
+    fn name(self, name: &str) -> bool {
+        self.all || self.named.iter().any(|it| it.rsplit('.').next() == Some(name))
+    }
+}
+
 /// Returns what would be lost if `stored` were replaced by `own`, the same value as decoded and
-/// encoded again by this program. With `allows_more_fields`, whole fields may be missing.
-pub fn find(stored: &[u8], own: &[u8], allows_more_fields: bool) -> Result<Option<Loss>, String> {
+/// encoded again by this program.
+pub fn find(stored: &[u8], own: &[u8], may_drop: MayDrop) -> Result<Option<Loss>, String> {
     let sum = |bytes| {
         let mut sum = HashSum(0);
         walk(bytes, &mut sum).map(|()| sum.0)
@@ -61,11 +76,9 @@ pub fn find(stored: &[u8], own: &[u8], allows_more_fields: bool) -> Result<Optio
         walk(own, &mut changes)?;
     }
     let ChangeSearch { reduced, loss, .. } = changes;
-    let mut search =
-        LossSearch { counts, reduced, allows_more_fields, loss, ..LossSearch::default() };
+    let mut search = LossSearch { counts, reduced, may_drop, loss, ..LossSearch::default() };
     walk(stored, &mut search)?;
-    let is_filled = !allows_more_fields && search.counts.values.values().any(|count| *count > 0);
-    Ok(search.loss.or(search.dropped.filter(|_| is_filled).map(Loss::Replaced)))
+    Ok(search.loss)
 }
 
 fn walk(bytes: &[u8], observer: &mut impl Observer) -> Result<(), String> {
@@ -220,14 +233,13 @@ struct LossSearch {
     counts: Counts,
     /// The keys of the fields that the program has in fewer places than the stored value.
     reduced: HashSet<u64>,
-    allows_more_fields: bool,
+    may_drop: MayDrop,
     /// The field names that lead to the current value.
     path: Vec<String>,
     /// The index in `path` of the first name that the program lacks.
     missing: Option<usize>,
     /// The index in `path` of the first name that it may lack in this place.
     doubtful: Option<usize>,
-    dropped: Option<String>,
     loss: Option<Loss>,
 }
 
@@ -238,7 +250,7 @@ impl LossSearch {
     }
 
     fn lose_field(&mut self, place: usize) {
-        if !self.allows_more_fields && self.loss.is_none() {
+        if !self.may_drop.name(&self.path[place]) && self.loss.is_none() {
             self.loss = Some(Loss::Field(self.path[place].clone()));
         }
     }
@@ -255,11 +267,11 @@ impl Observer for LossSearch {
     }
 
     fn empty(&mut self, hash: u64) {
-        if self.missing.is_none() && !take(&mut self.counts.empties, hash) {
-            match self.doubtful {
-                Some(place) => _ = self.dropped.get_or_insert_with(|| self.path[place].clone()),
-                None => self.lose_value(),
-            }
+        if self.missing.is_none()
+            && !take(&mut self.counts.empties, hash)
+            && self.doubtful.is_none()
+        {
+            self.lose_value();
         }
     }
 
@@ -271,10 +283,7 @@ impl Observer for LossSearch {
                 _ = self.doubtful.get_or_insert(self.path.len())
             }
             None if self.counts.keys.contains_key(&hash) => {}
-            None => {
-                self.missing = Some(self.path.len());
-                self.dropped.get_or_insert_with(|| name.to_owned());
-            }
+            None => self.missing = Some(self.path.len()),
         }
         self.path.push(name.to_owned());
     }

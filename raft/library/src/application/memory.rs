@@ -4,19 +4,20 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::{iter, mem};
 
-use messages::field_hashes::FieldHashes;
+use messages::digests::Digest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use servers::machine::DigestSteps;
-use servers::machine::hooks::{FieldHashSteps, Scheduling, Versioned};
+use servers::machine::hooks::{Replies, Scheduling, StateDigestSteps, Versioned};
 use servers::machine::typed::Timer;
 use servers::os::log;
 use servers::os::panics::catch;
 
 use super::host::Hosted;
+use super::losses::MayDrop;
 use super::snapshot::{FIELDS_CHUNK, LAST_CHUNK, MORE_CHUNKS, Snapshot, VERSION_CHUNK};
 use super::stored_fields::StoredFields;
-use super::{Application, Host, codec, commands, context, digest, field_hashes};
+use super::{Application, Host, codec, commands, context, digest, state_digest};
 use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable, Upgrade};
 
 /// A replicated state machine that keeps its state in memory. Start it with
@@ -114,13 +115,11 @@ const SHARED_STATE_ERROR: &str = "a command has changed a clone of the state, so
 pub struct InMemory<M> {
     state: Hosted<M>,
     initial: Hosted<M>,
-    /// The field hashes of the initial state, which identify fields that have their default values.
-    defaults: Arc<FieldHashes>,
-    /// The same, in the form in which snapshots record them.
+    /// The checksums of the initial state, which identify fields that have their default values.
     initial_fields: Arc<StoredFields>,
-    /// An early clone of the state, and its hashes. If the clone changes, it shares mutable data
+    /// An early clone of the state, and its digest. If the clone changes, it shares mutable data
     /// with the live state.
-    canary: (Hosted<M>, Arc<FieldHashes>),
+    canary: (Hosted<M>, Digest),
     applied_commands: u64,
     host: Host,
     /// The original `host`, before any level was raised. Used to create fresh state machines.
@@ -139,13 +138,11 @@ pub struct InMemory<M> {
 impl<M: MemoryMachine> InMemory<M> {
     pub fn new(initial: M, host: Host) -> InMemory<M> {
         let initial = host.hold(initial);
-        let defaults = Arc::new(hashes(&initial));
         InMemory {
             state: initial.clone(),
-            canary: (initial.clone(), Arc::clone(&defaults)),
+            canary: (initial.clone(), digest_of(&initial)),
             initial_fields: Arc::new(initial.with(StoredFields::of).unwrap_or_default()),
             initial,
-            defaults,
             applied_commands: 0,
             initial_host: host.clone(),
             host,
@@ -160,14 +157,14 @@ impl<M: MemoryMachine> InMemory<M> {
     fn run(
         &mut self,
         command: (At, &[u8]),
-        out: (&mut Vec<u8>, Option<&mut FieldHashes>),
+        out: (&mut Vec<u8>, Option<&mut Replies>),
     ) -> Result<(), String> {
         if self.failure.is_some() {
             return Ok(());
         }
         let Ok(read) = self.state.with_mut(|state| {
             let apply = |decoded| Ok(state.apply(command.0, decoded));
-            self.host.rules.apply::<M, Infallible>(command, out, apply)
+            self.host.rules.apply::<M, Infallible>(command.1, out, apply)
         });
         self.applied_commands += 1;
         if self.applied_commands.is_power_of_two() {
@@ -177,7 +174,7 @@ impl<M: MemoryMachine> InMemory<M> {
     }
 
     fn check_sharing(&mut self) {
-        if hashes(&self.canary.0) != *self.canary.1 {
+        if digest_of(&self.canary.0) != self.canary.1 {
             self.failure = Some(SHARED_STATE_ERROR.to_owned());
         }
     }
@@ -185,14 +182,16 @@ impl<M: MemoryMachine> InMemory<M> {
     /// Decodes a snapshot's state. Fields that a later program has added may be dropped, since nothing
     /// may use them before its version is in force.
     fn decode(&self, bytes: &[u8], fields: &[u8]) -> Result<M, String> {
-        let is_from_later_program = self.writer_version > Some(M::VERSION);
+        let all = self.writer_version > Some(M::VERSION);
+        let may_drop = MayDrop { all, named: M::REMOVED_FIELDS };
         let loaded = match fields {
-            [] => codec::read_and_compare(bytes, is_from_later_program)?,
-            _ => codec::read_and_check(bytes, &codec::read(fields)?, is_from_later_program)?,
+            [] => codec::read_and_compare(bytes, may_drop)?,
+            _ => codec::read_and_check(bytes, &codec::read(fields)?, may_drop)?,
         };
         match loaded {
             (_, Some(loss)) if !self.host.rules.accepts_losses => Err(format!(
-                "{loss}. Move or empty it in `on_upgrade`, and delete it one release later"
+                "{loss}. Move or empty it in `on_upgrade`, and delete it one release later. To \
+                 drop a field with its data, name it in `REMOVED_FIELDS`"
             )),
             (state, loss) => {
                 loss.inspect(|loss| {
@@ -204,9 +203,9 @@ impl<M: MemoryMachine> InMemory<M> {
     }
 }
 
-/// Returns the hashes of all serialized fields. A state whose `Serialize` panics has none.
-fn hashes<M: MemoryMachine>(state: &Hosted<M>) -> FieldHashes {
-    catch(|| state.with(field_hashes::of_state)).unwrap_or_default()
+/// Returns the digest of all serialized fields, which is missing if `Serialize` panics.
+fn digest_of<M: MemoryMachine>(state: &Hosted<M>) -> Digest {
+    catch(|| state.with(state_digest::of)).unwrap_or_default().digest
 }
 
 impl<M: MemoryMachine> StateMachine for InMemory<M> {
@@ -274,7 +273,7 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
                     |state: &mut M| self.initial.with(|initial| state.on_restored(initial));
                 self.host.with_version(|| self.state.with_mut(restore));
                 if bytes.len() <= MAX_CANARY_BYTES {
-                    self.canary = (self.state.clone(), Arc::new(hashes(&self.state)));
+                    self.canary = (self.state.clone(), digest_of(&self.state));
                 }
             }
             _ => return Err(unreadable),
@@ -333,23 +332,20 @@ impl<M: MemoryMachine> Scheduling for InMemory<M> {
 }
 
 impl<M: MemoryMachine> Versioned for InMemory<M> {
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: At,
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut Replies,
     ) -> Result<(), String> {
         self.run((at, command), (reply, Some(outcome)))
     }
 
-    fn field_hashes(&mut self) -> Option<FieldHashSteps> {
-        let (state, defaults) = (self.state.clone(), Arc::clone(&self.defaults));
-        Some(Box::new(iter::once_with(move || {
-            let mut hashes = context::hashes_of(|| state.with(M::digest), M::STABLE_DIGEST);
-            hashes.mark_defaults(&defaults);
-            hashes
-        })))
+    fn state_digest(&mut self, _: u32) -> Option<StateDigestSteps> {
+        let state = self.state.clone();
+        let digest = move || context::digest_of(|| state.with(M::digest), M::STABLE_DIGEST);
+        Some(Box::new(iter::once_with(digest)))
     }
 
     fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {

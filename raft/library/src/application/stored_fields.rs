@@ -1,15 +1,17 @@
-//! The field hashes that a snapshot records of its state, by which a later program checks that it
+//! The checksums that a snapshot records of its fields, by which a later program checks that it
 //! has loaded the same values. The encoded state alone does not tell `Some(0)` from `0`, a list
 //! from a set, or a default from data.
 
+mod walk;
+
 use std::collections::BTreeMap;
 
-use messages::field_hashes::FieldPath;
 use serde::{Deserialize, Serialize};
 use servers::os::panics::catch;
 
-use super::field_hashes::{self, Order, Sequence, Sink};
-use super::losses::Loss;
+use self::walk::{Order, Sequence};
+use super::field_path::FieldPath;
+use super::losses::{Loss, MayDrop};
 
 /// Maximum number of paths. A flattened map has one for each key, and a tree one for each branch.
 const MAX_PATHS: usize = 16 << 10;
@@ -51,7 +53,7 @@ pub enum LoadVerdict {
 }
 
 #[derive(Default)]
-struct Collector {
+pub struct Collector {
     fields: BTreeMap<u32, Field>,
     names: Vec<&'static str>,
 }
@@ -68,9 +70,8 @@ impl Collector {
         let new = || Field { name: self.names.join("."), is_default: true, ..Field::default() };
         Some(self.fields.entry(place.path()).or_insert_with(new))
     }
-}
 
-impl Sink for Collector {
+    /// Adds a value by its hash, which is zero if the value is empty.
     fn add(&mut self, place: FieldPath, value: u64) {
         let Some(field) = self.field(place) else { return };
         field.count = field.count.wrapping_add(place.count());
@@ -79,6 +80,7 @@ impl Sink for Collector {
         }
     }
 
+    /// Adds a sequence whose type is known to be a list or a set.
     fn add_order(&mut self, place: FieldPath, kind: Sequence, order: Order) {
         let Some(field) = self.field(place) else { return };
         let sum = match kind {
@@ -88,21 +90,13 @@ impl Sink for Collector {
         sum.content = sum.content.wrapping_add(order.content);
         sum.ordered = sum.ordered.wrapping_add(order.ordered);
     }
-
-    fn enter(&mut self, name: &'static str) {
-        self.names.push(name);
-    }
-
-    fn leave(&mut self) {
-        self.names.pop();
-    }
 }
 
 impl StoredFields {
     /// Returns the hashes of a state, unless it cannot be serialized or is too wide.
     pub fn of(state: &impl Serialize) -> Option<StoredFields> {
         let mut collector = Collector::default();
-        catch(|| field_hashes::hash(state, FieldPath::ROOT, &mut collector)).ok()?.ok()?;
+        catch(|| walk::hash(state, &mut collector)).ok()?.ok()?;
         collector.is_usable().then_some(StoredFields(collector.fields))
     }
 
@@ -118,28 +112,25 @@ impl StoredFields {
     }
 
     /// Returns what has become of these stored fields in the loaded state, whose hashes are `own`.
-    /// With `allows_more_fields`, whole fields may be missing.
-    pub fn check(&self, own: &StoredFields, allows_more_fields: bool) -> LoadVerdict {
+    pub fn check(&self, own: &StoredFields, may_drop: MayDrop) -> LoadVerdict {
         let (mut dropped, mut changed, mut reduced) = (Vec::new(), Vec::new(), Vec::new());
         let mut verdict = LoadVerdict::Kept;
         for (path, field) in &self.0 {
             match own.0.get(path) {
+                None if field.is_default || may_drop.path(&field.name) => {}
                 None => dropped.push(field),
                 Some(own) if field.is_reordered_in(own) => changed.push(field),
                 Some(own) if own.hash == field.hash => {}
                 Some(own) if own.count == field.count => changed.push(field),
-                Some(own) if own.count < field.count && !allows_more_fields => reduced.push(field),
+                Some(own) if own.count < field.count && !may_drop.path(&field.name) => {
+                    reduced.push(field);
+                }
                 Some(_) => verdict = LoadVerdict::Unknown,
             }
         }
-        let dropped = || dropped.iter().copied().filter(|_| !allows_more_fields);
-        let added = || own.0.iter().filter(|(path, _)| !self.0.contains_key(*path));
-        let (has_added, has_filled) = (added().next().is_some(), added().any(|it| it.1.hash != 0));
-        let may_be_renamed = |field: &&Field| has_filled || (has_added && field.hash != 0);
-        (outermost(dropped().filter(|field| !field.is_default)).map(Loss::Field))
+        (outermost(dropped.into_iter()).map(Loss::Field))
             .or_else(|| outermost(changed.into_iter()).map(Loss::Value))
             .or_else(|| outermost(reduced.into_iter()).map(Loss::Field))
-            .or_else(|| outermost(dropped().filter(may_be_renamed)).map(Loss::Replaced))
             .map_or(verdict, LoadVerdict::Lost)
     }
 }

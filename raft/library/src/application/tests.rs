@@ -13,7 +13,6 @@ use std::marker::PhantomData;
 use messages::Level;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use self::model::{Rng, Value};
 use super::codec::{self, Encoding};
@@ -58,7 +57,6 @@ fn every_value_of_the_data_model_arrives() {
         exact += u64::from(codec::is_exact(&bytes));
         assert_eq!(decode(&exactly(&value)).as_ref(), Ok(&value));
         assert_eq!(decode(&bytes).as_ref(), Ok(&value));
-        assert_eq!(codec::decode_foreign_reply::<Typed>(&bytes).as_ref(), Ok(&value));
 
         let (query, mut answer) =
             (codec::encode_query::<Typed>(value.clone()).unwrap(), Vec::new());
@@ -183,38 +181,4 @@ fn damaged_bytes_never_cause_a_panic() {
 fn the_default_digest_is_that_of_0_3_0() {
     let sum = values().fold(0, |sum: u64, value| sum.wrapping_add(digest::of(&value).unwrap()));
     assert_eq!(sum, 1_615_663_872_589_034_717);
-}
-
-#[test]
-fn a_reply_of_another_version_is_complete_or_refused() {
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Item {
-        id: u8,
-        note: Option<String>,
-        size: Size,
-    }
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Size(u8, #[serde(default)] u8);
-    struct Lists;
-    impl Application for Lists {
-        type Command = ();
-        type Reply = Vec<Item>;
-        type Query = ();
-        type Answer = ();
-    }
-
-    let complete = json!({ "size": [2, 3], "removed": true, "note": "", "id": 1 });
-    let item = || Item { id: 1, note: Some(String::new()), size: Size(2, 3) };
-    for encoding in [Encoding::MessagePack, Encoding::Exact] {
-        let read = |second: &serde_json::Value| {
-            let mut bytes = Vec::new();
-            encoding.write(&[&complete, second], &mut bytes).unwrap();
-            codec::decode_foreign_reply::<Lists>(&bytes)
-        };
-        let why = read(&json!({ "id": 1, "size": [2, 3] })).unwrap_err();
-        assert!(why.ends_with("without the field `note`"), "{why}");
-        let why = read(&json!({ "id": 1, "note": "", "size": [2] })).unwrap_err();
-        assert!(why.ends_with("without an element"), "{why}");
-        assert_eq!(read(&complete), Ok(vec![item(), item()]));
-    }
 }

@@ -81,7 +81,7 @@ impl<A: Application> TypedSession<A> {
     pub async fn propose(&mut self, command: A::Command) -> Result<A::Reply, ProposeError> {
         let command = self.handle.check_and_encode(command).await?;
         // A resumed session may get a reply that an earlier version has remembered.
-        Handle::<A>::decode_foreign_reply(&self.session.propose(command).await?)
+        Handle::<A>::decode_reply(&self.session.propose(command).await?)
     }
 
     /// Looks up the outcome of the command with the sequence number `number`. Returns its reply if
@@ -98,9 +98,7 @@ impl<A: Application> TypedSession<A> {
             SessionOutcome::Applied(Some(reply)) if commands::refusal::<A>(&reply).is_some() => {
                 Ok(None)
             }
-            SessionOutcome::Applied(Some(reply)) => {
-                Handle::<A>::decode_foreign_reply(&reply).map(Some)
-            }
+            SessionOutcome::Applied(Some(reply)) => Handle::<A>::decode_reply(&reply).map(Some),
             SessionOutcome::Applied(None) => Err(ProposeError::AnswerNotKept),
             SessionOutcome::NotApplied => Ok(None),
             SessionOutcome::Unknown => Err(ProposeError::Unknown(None)),

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use messages::{Level, LogIndex, LogPosition, Membership, NodeId};
 use states::{Answer, Input, Micros, Raft, RequestId, Role, Time};
 
+use crate::os::log::warn;
+
 /// The id under which admin requests are passed to the Raft core. No client request has this id.
 pub(crate) const ADMIN_REQUEST: RequestId = RequestId(u64::MAX);
 
@@ -98,6 +100,17 @@ impl fmt::Display for AdminError {
 
 impl std::error::Error for AdminError {}
 
+/// Whether a leader of an application may give way, as far as the state of its successor goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Clearance {
+    /// It may, to this voter or to any.
+    Granted(Option<NodeId>),
+    /// This voter has not confirmed the leader's state yet.
+    Awaits(NodeId),
+    /// This voter cannot, since it does not answer.
+    Unheard(NodeId),
+}
+
 /// The admin requests of one server.
 #[derive(Debug)]
 pub(crate) struct AdminRequests {
@@ -122,10 +135,14 @@ struct PendingAdminRequest {
     match_index_sum: u64,
     /// This node is to stop leading even if the transfer fails.
     must_resign: bool,
+    /// The request ends this node's leadership, and so begins with a check.
+    is_planned_handover: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AdminStage {
+    /// The request waits for a [`Clearance`], until this time.
+    Checking(Time),
     /// The request has yet to be passed to the Raft core.
     Wanted,
     /// The request was passed to the Raft core in this turn.
@@ -166,6 +183,7 @@ impl AdminRequests {
             until: now + timeout,
             match_index_sum: 0,
             must_resign: false,
+            is_planned_handover: false,
         });
         number
     }
@@ -174,6 +192,45 @@ impl AdminRequests {
     pub fn add_resignation(&mut self, successor: NodeId, now: Time, timeout: Micros) {
         self.add(Order::HandOver(Some(successor)), now, timeout);
         self.open.back_mut().expect("it was just added").must_resign = true;
+    }
+
+    /// Makes the request that was just added wait for a [`Clearance`], but only until `deadline`.
+    pub fn require_clearance(&mut self, deadline: Time) {
+        let open = self.open.back_mut().expect("it was just added");
+        (open.stage, open.is_planned_handover) = (AdminStage::Checking(deadline), true);
+        open.until = deadline + open.timeout;
+    }
+
+    /// Returns whether a request that has required a [`Clearance`] is open.
+    pub fn has_planned_handover(&self) -> bool {
+        self.open.iter().any(|open| open.is_planned_handover)
+    }
+
+    /// Lets the requests go on that get a clearance for their successor, and fails those that cannot.
+    pub fn clear_successors(
+        &mut self,
+        now: Time,
+        mut clear: impl FnMut(Option<NodeId>) -> Clearance,
+    ) {
+        self.open.retain_mut(|open| {
+            let AdminStage::Checking(deadline) = open.stage else { return true };
+            let successor = if let Order::HandOver(to) = &mut open.order { to } else { &mut None };
+            let refusal = match clear(*successor) {
+                Clearance::Granted(to) => {
+                    (*successor, open.stage) = (to, AdminStage::Wanted);
+                    (open.began, open.until) = (now, now + open.timeout);
+                    return true;
+                }
+                Clearance::Awaits(_) if now < deadline => return true,
+                Clearance::Awaits(node) => {
+                    warn!("staying the leader, since node {} has not confirmed its state", node.0);
+                    AdminError::LeadsOn(node)
+                }
+                Clearance::Unheard(node) => AdminError::Unheard(node),
+            };
+            self.done.push((open.number, Err(refusal)));
+            false
+        });
     }
 
     /// Returns whether a leadership transfer is between two attempts. New entries would keep the
@@ -267,7 +324,11 @@ impl AdminRequests {
     /// Returns when `complete_finished` must be called at the latest. The time is in the past while
     /// a request has yet to be passed to the Raft core.
     pub fn deadline(&self) -> Option<Time> {
-        let due = |open: &PendingAdminRequest| if open.is_due() { Time(0) } else { open.until };
+        let due = |open: &PendingAdminRequest| match open.stage {
+            _ if open.is_due() => Time(0),
+            AdminStage::Checking(deadline) => deadline,
+            _ => open.until,
+        };
         self.open.iter().map(due).min()
     }
 }
@@ -335,7 +396,8 @@ impl PendingAdminRequest {
                     _ => state.transfer_target().is_none().then_some(Err(AdminError::LeadsOn(to))),
                 }
             }
-            AdminStage::Wanted
+            AdminStage::Checking(_)
+            | AdminStage::Wanted
             | AdminStage::Asked
             | AdminStage::Appended(_)
             | AdminStage::Retrying(_)

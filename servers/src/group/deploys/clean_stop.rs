@@ -1,27 +1,33 @@
-//! An application's node takes a snapshot when it stops, so that the next program continues from
-//! the state that this one has reached, instead of applying its commands again.
+//! An application's node compares its state and takes a snapshot when it stops, so that the next
+//! program continues from the state that was acknowledged, instead of applying its commands again.
 
 use messages::LogIndex;
-use states::{Micros, Time};
+use messages::outcomes::Fitness;
+use states::{Micros, Time, quorum};
 
 use super::Deploys;
+use super::checks::{has_drained, makes_checks, successors};
 use crate::group::apply::applier::Applier;
 use crate::group::integrity::local_state::{Integrity, OwnHealth};
 use crate::group::snapshots::SnapshotState;
 use crate::group::view::ClusterView;
 use crate::machine::StateMachine;
 
-/// Maximum time that a stopping node waits for the entries that it has acknowledged.
+/// Maximum time that a stopping node waits for entries or for a leader.
 const MAX_WAIT: Micros = Micros(1_000_000);
+/// Maximum time that a stopping node waits for another node to compare their states.
+pub(crate) const MAX_CHECK_WAIT: Micros = Micros(15_000_000);
 
-/// The stages in which a stopping node saves its state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StopStage {
-    /// The node applies the entries that it has acknowledged, up to this index, but only until this
-    /// time.
-    Applying(LogIndex, Time),
+/// The progress of a clean stop.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stop {
+    began: Time,
+    /// The last entry that this node must save, unless it leads and applies more.
+    acknowledged: LogIndex,
     /// The node applies no more entries, and waits for its snapshot.
-    Saving,
+    is_saving: bool,
+    /// A majority knows of this leader's last check, though no other node with data runs.
+    is_witnessed: bool,
 }
 
 /// What a stopping node does next.
@@ -35,45 +41,153 @@ pub(crate) enum StopStep {
 }
 
 impl Deploys {
-    /// Advances the last step of a shutdown, and requests the snapshot when that is due.
+    /// Advances the last step of a shutdown, and requests the check and the snapshot when they are
+    /// due. `is_busy` says that entries can be applied, or that this leader is handing over.
     pub fn advance_stop<M: StateMachine>(
         &mut self,
         view: ClusterView,
         own: &OwnHealth,
-        applier: &Applier<M>,
+        applier: &mut Applier<M>,
         snapshots: &mut SnapshotState<M>,
-        has_more_to_apply: bool,
+        is_busy: bool,
     ) -> StopStep {
         let deployment = &applier.deployment;
         let can_save = deployment.verifier().is_some()
             && !deployment.is_halted()
             && own.integrity() == Integrity::Intact
-            && !own.is_disputed()
-            && !snapshots.receiving.has_file();
+            && !own.is_disputed();
         if !can_save {
+            self.stop = None;
             return StopStep::Exit;
         }
-        let last = view.replica().log().last().index;
-        let stop = *self.stop.get_or_insert(StopStage::Applying(last, view.now + MAX_WAIT));
-        if let StopStage::Applying(acknowledged, until) = stop {
-            let is_behind = applier.applied() < acknowledged.min(last) || !deployment.is_trusted();
-            let can_advance = has_more_to_apply || view.other_leader().is_some();
-            if applier.is_within_entry() || (is_behind && can_advance && view.now < until) {
-                return StopStep::Wait;
-            }
-            let saved = snapshots.newest().map_or(LogIndex(0), |it| it.position.index);
-            // An on-disk state machine needs no snapshot: its database already holds the state.
-            if deployment.last_change <= saved || snapshots.on_disk_machine_exports.is_some() {
-                return StopStep::Exit;
-            }
-            self.stop = Some(StopStage::Saving);
-            snapshots.request(view, applier.applied());
+        let (last, began) = (view.replica().log().last().index, view.now);
+        let acknowledged = self.handed_over_at.unwrap_or(last);
+        let new = Stop { began, acknowledged, is_saving: false, is_witnessed: false };
+        let mut stop = self.stop.unwrap_or(new);
+        if stop.is_saving {
+            return StopStep::Save;
         }
-        StopStep::Save
+        let is_on_disk = snapshots.on_disk_machine_exports.is_some();
+        let must_wait = applier.is_within_entry()
+            | match makes_checks(view, applier) {
+                true => self.must_leader_wait(view, applier, snapshots, &mut stop, is_busy),
+                false => must_follower_wait(view, applier, &mut stop, is_busy, is_on_disk),
+            };
+        // An on-disk state machine needs no snapshot: its database already holds the state.
+        stop.is_saving = !must_wait && !is_on_disk && !stop.is_saved(applier, snapshots);
+        self.stop = Some(stop);
+        match stop.is_saving {
+            true => snapshots.request(view, stop.last_change(applier)).map(|_| StopStep::Save),
+            false => must_wait.then_some(StopStep::Wait),
+        }
+        .unwrap_or(StopStep::Exit)
+    }
+
+    /// A leader that nobody has relieved finishes its own check, so that no node leads without its
+    /// state.
+    fn must_leader_wait<M: StateMachine>(
+        &mut self,
+        view: ClusterView,
+        applier: &mut Applier<M>,
+        snapshots: &SnapshotState<M>,
+        stop: &mut Stop,
+        is_busy: bool,
+    ) -> bool {
+        let (last_change, waited) = (applier.deployment.last_change, view.now - stop.began);
+        stop.acknowledged = last_change;
+        let is_draining = !has_drained(view, applier) && waited < MAX_WAIT;
+        if is_draining || (is_busy && waited < MAX_CHECK_WAIT) {
+            return true;
+        }
+        let (is_saved, has_successor) =
+            (stop.is_saved(applier, snapshots), !successors(view).is_empty());
+        let Some(verifier) = applier.deployment.verifier_mut() else { return false };
+        let is_compared = verifier.agreed_at() >= last_change;
+        if !(self.checks.covers(last_change) || (is_compared && is_saved)) {
+            verifier.wants_check = true;
+            return waited < MAX_CHECK_WAIT || snapshots.local.is_in_progress();
+        }
+        if self.checks.is_under_way() || (!is_compared && has_successor && waited < MAX_CHECK_WAIT)
+        {
+            return true;
+        }
+        self.finish_check(verifier, snapshots);
+        let is_reached = |node| node == view.replica().id || view.answers_heartbeats(node);
+        stop.is_witnessed =
+            !has_successor && quorum::is_quorum(view.replica().membership(), is_reached);
+        false
+    }
+
+    /// Returns whether this node is in the last step of a shutdown.
+    pub fn is_stopping(&self) -> bool {
+        self.stop.is_some()
     }
 
     /// Returns whether this node applies no more entries, because it takes its last snapshot.
     pub fn is_saving(&self) -> bool {
-        self.stop == Some(StopStage::Saving)
+        self.stop.is_some_and(|stop| stop.is_saving)
     }
+
+    /// Returns why the stop that has ended does not protect the next deploy, if it does not.
+    pub fn stop_failure<M: StateMachine>(
+        &self,
+        view: ClusterView,
+        applier: &Applier<M>,
+        snapshots: &SnapshotState<M>,
+    ) -> Option<String> {
+        let stop = self.stop.filter(|_| snapshots.on_disk_machine_exports.is_none())?;
+        let (own, roster) = (view.replica().id, view.roster());
+        let is_compared = applier.deployment.verifier()?.agreed_at() >= stop.last_change(applier)
+            || stop.is_witnessed
+            || roster.data_voters().all(|voter| voter == own);
+        let why = match (stop.is_saved(applier, snapshots), snapshots.machine_failure()) {
+            (false, Some(why)) => format!("its last snapshot has failed: {why}"),
+            (true, _) if is_compared => return None,
+            _ => "it could not compare its state with that of another node".to_owned(),
+        };
+        Some(format!(
+            "the node has stopped, but {why}. No data is lost, but the next program may apply the last \
+             commands again, as after a crash. Start this program again before you deploy another"
+        ))
+    }
+}
+
+impl Stop {
+    /// Returns the last entry that has to be compared and saved.
+    fn last_change(self, applier: &Applier<impl StateMachine>) -> LogIndex {
+        applier.deployment.last_change.min(self.acknowledged)
+    }
+
+    fn is_saved<M: StateMachine>(self, applier: &Applier<M>, snapshots: &SnapshotState<M>) -> bool {
+        let saved = snapshots.newest().map_or(LogIndex(0), |it| it.position.index);
+        self.last_change(applier) <= saved || applier.deployment.is_pristine
+    }
+}
+
+/// A follower applies the entries that it has acknowledged, and has the leader confirm its state.
+fn must_follower_wait(
+    view: ClusterView,
+    applier: &mut Applier<impl StateMachine>,
+    stop: &mut Stop,
+    is_busy: bool,
+    is_on_disk: bool,
+) -> bool {
+    let (waited, has_leader) = (view.now - stop.began, view.other_leader().is_some());
+    let last = view.replica().log().last().index;
+    // A leader that is stopping too appends no more, and needs this node to confirm all of its log.
+    let report = view.other_leader().and_then(|leader| view.peers.current_report(leader));
+    if report.is_some_and(|it| it.fitness == Fitness::Reluctant) {
+        stop.acknowledged = last;
+    }
+    let acknowledged = stop.acknowledged.min(last);
+    let is_behind = applier.applied() < acknowledged || !applier.deployment.is_trusted();
+    let last_change = stop.last_change(applier);
+    let Some(verifier) = applier.deployment.verifier_mut() else { return false };
+    let is_unchecked = !is_on_disk && view.records_outcomes() && verifier.agreed_at() < last_change;
+    verifier.stop_after = Some(acknowledged);
+    verifier.wants_check |= is_unchecked;
+    let is_member = view.replica().membership().is_member(view.replica().id);
+    let patience = if has_leader && is_member { MAX_CHECK_WAIT } else { MAX_WAIT };
+    (is_unchecked && waited < patience)
+        || (is_behind && (is_busy || has_leader) && waited < MAX_WAIT)
 }

@@ -1,5 +1,5 @@
 //! How the records of outcomes get from node to node. A leader sends new records unasked, so a
-//! follower asks only after a change of leader, after a lost message, and for a digest. A new
+//! follower asks only after a change of leader, after a lost message, and for a check. A new
 //! leader asks all voters.
 
 use std::collections::BTreeSet;
@@ -13,12 +13,12 @@ use crate::group::apply::applier::Applier;
 use crate::group::background::BackgroundTask;
 use crate::group::outbox::Outbox;
 use crate::group::outcomes::records::before;
-use crate::group::outcomes::verifier::VerifierRole;
+use crate::group::outcomes::verifier::{Hashed, Verifier, VerifierRole};
 use crate::group::view::ClusterView;
 use crate::machine::StateMachine;
 
-/// Number of records that a witness keeps for the data node to which it may lend its entries.
-const WITNESS_RECORDS: usize = 5_000;
+/// Memory for the records that a witness keeps for the data node to which it may lend its entries.
+const WITNESS_RECORD_BYTES: usize = 8 << 20;
 
 /// The state of this node's requests for outcome records in the current term.
 #[derive(Debug, Default)]
@@ -31,8 +31,12 @@ pub struct RecordExchange {
     next_request: Time,
     /// The decided index at which committed entries have waited for their records, and since when.
     stalled: Option<(LogIndex, Time)>,
-    /// Records have arrived that leave a gap after this node's own.
-    has_gap: bool,
+    /// Records have left a gap after this node's own, or it has a check to confirm.
+    is_request_due: bool,
+    /// The last check that this node has confirmed to the leader.
+    confirmed_check: LogIndex,
+    /// The check in which this node waits for the leader's digest, and since when.
+    awaited_check: Option<(LogIndex, Time)>,
     /// The last deep check in which this node differed from its leader.
     pub differed_at: Option<LogIndex>,
 }
@@ -72,11 +76,23 @@ impl RecordExchange {
         commit > decided && now >= self.stalled.get_or_insert((decided, now)).1 + timeout
     }
 
+    /// Returns the `awaited` check once in each `timeout`, since its digest may have been lost.
+    fn lost_digest(
+        &mut self,
+        awaited: Option<LogIndex>,
+        now: Time,
+        timeout: Micros,
+    ) -> Option<LogIndex> {
+        self.awaited_check.take_if(|(check, _)| Some(*check) != awaited);
+        self.awaited_check.get_or_insert((awaited?, now));
+        self.awaited_check.take_if(|(_, since)| now >= *since + timeout).map(|(check, _)| check)
+    }
+
     /// Returns whether a request may be sent now, and if so counts it as sent.
     fn may_request(&mut self, now: Time, interval: Micros) -> bool {
         let may = now >= self.next_request;
         if may {
-            (self.next_request, self.has_gap) = (now + interval, false);
+            (self.next_request, self.is_request_due) = (now + interval, false);
         }
         may
     }
@@ -99,11 +115,8 @@ impl Deploys {
         if self.exchange.set_leader(leader.zip(Some(replica.term()))) {
             self.repair_requests.on_new_leader();
             self.repairs.clear();
-            applier
-                .deployment
-                .verifier_mut()
-                .into_iter()
-                .for_each(|it| it.set_role(VerifierRole::Waits));
+            self.checks.on_leader_changed();
+            applier.deployment.verifier_mut().into_iter().for_each(Verifier::on_leader_changed);
         }
         let role = match leader {
             Some(leader) if leader != replica.id => VerifierRole::Follows,
@@ -135,11 +148,15 @@ impl Deploys {
             OutcomeMessage::Records { range, decided } => {
                 self.on_records(view, applier, outbox, from, range, decided)
             }
-            OutcomeMessage::Request { after, wants_digest } => {
+            OutcomeMessage::Request { after, wants_check, first_unchecked } => {
+                let (applied, leads) = (applier.applied(), view.leads());
                 let (range, decided) = match applier.deployment.verifier_mut() {
                     Some(verifier) => {
-                        verifier.wants_digest |=
-                            wants_digest && verifier.role() == VerifierRole::Decides;
+                        verifier.wants_check |= wants_check && verifier.makes_checks();
+                        if leads && view.kind_of(from).holds_data() {
+                            let confirmed = self.checks.on_report(from, first_unchecked);
+                            verifier.on_follower_agreed(confirmed.min(applied));
+                        }
                         let decided = verifier.records.last_decided();
                         (verifier.records.page(after.min(before(decided)), decided), decided)
                     }
@@ -166,7 +183,7 @@ impl Deploys {
     ) {
         let (is_from_leader, last) =
             (view.other_leader() == Some(from), view.replica().log().last());
-        let is_witness = view.replica().is_witness();
+        let (is_witness, applied) = (view.replica().is_witness(), applier.applied());
         let (exchange, Some(verifier)) = (&mut self.exchange, applier.deployment.verifier_mut())
         else {
             return;
@@ -180,24 +197,27 @@ impl Deploys {
             _ => verifier.records.complete(range),
         };
         if is_from_leader && follows_on {
-            verifier.on_leader_decided(decided);
+            verifier.on_leader_decided(decided, (!is_witness).then_some(applied));
         }
         if is_witness {
-            verifier.records.keep_latest(WITNESS_RECORDS);
+            verifier.records.keep_latest(WITNESS_RECORD_BYTES);
         }
-        verifier.on_records(after, through);
+        verifier.on_records(after, through, applied);
         let is_complete = follows_on && through >= decided.min(last.index);
-        exchange.has_gap |=
+        exchange.is_request_due |=
             is_from_leader && !is_complete && verifier.records.last_decided() < last.index;
         if is_complete {
             exchange.on_answered(from);
         } else if follows_on && (through > known || !is_from_leader) {
-            let request = OutcomeMessage::Request { after: through, wants_digest: false };
+            let first_unchecked = verifier.first_unchecked(applied);
+            let request =
+                OutcomeMessage::Request { after: through, wants_check: false, first_unchecked };
             outbox.send(from, Content::Outcomes(request));
         }
     }
 
-    pub(super) fn request_records(
+    /// Asks for missing records and checks, and tells the leader when a check has passed.
+    pub fn request_records(
         &mut self,
         view: ClusterView,
         applier: &Applier<impl StateMachine>,
@@ -208,24 +228,34 @@ impl Deploys {
             return;
         };
         let (decided, interval) = (verifier.records.last_decided(), replica.config.heartbeat);
-        let (asked, after, wants_digest) = match view.state().leader(replica) {
+        let first_unchecked = verifier.first_unchecked(applied);
+        let (asked, after, wants_check) = match view.state().leader(replica) {
             Some(own) if own == replica.id && verifier.role() == VerifierRole::Waits => {
                 let voters = replica.membership().others(own);
                 (Vec::from_iter(voters.filter(|it| !exchange.has_answered(*it))), applied, false)
             }
             Some(leader) if leader != replica.id => {
-                let wants_digest = verifier.lacks_digest(applied);
+                let check = verifier.records.last_check();
+                if check < first_unchecked && check > exchange.confirmed_check {
+                    (exchange.confirmed_check, exchange.next_request) = (check, view.now);
+                    exchange.is_request_due = true;
+                }
+                let timeout = replica.config.election;
+                let lost = exchange.lost_digest(verifier.awaited_check(), view.now, timeout);
+                let wants_check = !replica.is_witness() && verifier.lacks_check(applied);
                 let is_due =
                     exchange.is_stalled(decided, replica.commit_index(), view.now, interval)
                         || !exchange.has_answered(leader)
-                        || exchange.has_gap
-                        || wants_digest;
-                (Vec::from_iter(is_due.then_some(leader)), decided, wants_digest)
+                        || exchange.is_request_due
+                        || lost.is_some()
+                        || wants_check;
+                (Vec::from_iter(is_due.then_some(leader)), lost.unwrap_or(decided), wants_check)
             }
             Some(_) | None => return,
         };
         if !asked.is_empty() && exchange.may_request(view.now, interval) {
-            let request = OutcomeMessage::Request { after: before(after), wants_digest };
+            let request =
+                OutcomeMessage::Request { after: before(after), wants_check, first_unchecked };
             asked.into_iter().for_each(|to| outbox.send(to, Content::Outcomes(request.clone())));
         }
     }
@@ -239,7 +269,7 @@ pub(crate) fn publish_outcomes(
     outbox: &mut Outbox,
 ) {
     if let Some((index, steps)) = applier.deployment.take_costly_digest() {
-        outbox.tasks.push(BackgroundTask::HashState { index, steps });
+        outbox.tasks.push(BackgroundTask::HashState { index, hashed: Hashed::Own, steps });
     }
 
     let Some(verifier) = applier.deployment.verifier_mut().filter(|_| view.records_outcomes())

@@ -4,36 +4,36 @@
 //!
 //! In reading order:
 //! - `exchange`: how the records of outcomes get from node to node;
+//! - `checks`: when the nodes compare their states;
 //! - `versions`: when the application's version rises;
 //! - `clean_stop`: a stopping node saves its state for the next program;
 //! - `repairs`: how a node that differs gets the leader's state;
 //! - [`self_check`]: how a leader first finds out whether it is the wrong one.
 
+mod checks;
 mod clean_stop;
 mod exchange;
 pub(super) mod repairs;
 pub mod self_check;
 pub(crate) mod versions;
 
-use std::collections::BTreeMap;
-
 use messages::outcomes::Fitness;
-use messages::{NodeId, Operation};
-use states::{Micros, RequestId, Time, quorum};
+use messages::{LogIndex, Operation};
+use states::{Micros, Time, quorum};
 
-use self::clean_stop::StopStage;
-pub(super) use self::clean_stop::StopStep;
+use self::checks::Checks;
+pub(super) use self::checks::makes_checks;
+use self::clean_stop::Stop;
+pub(super) use self::clean_stop::{MAX_CHECK_WAIT, StopStep};
 use self::exchange::RecordExchange;
 pub(super) use self::exchange::publish_outcomes;
 use self::repairs::{RepairRequests, Repairs};
-use crate::group::api::Outcome;
 use crate::group::apply::applier::Applier;
 use crate::group::health::member_health::ProgramCheck;
 use crate::group::integrity::digests::Digests;
 use crate::group::outbox::Outbox;
 use crate::group::outcomes::records::Records;
 use crate::group::outcomes::verifier::{Verifier, VerifierRole};
-use crate::group::requests::pending::Requests;
 use crate::group::snapshots::SnapshotState;
 use crate::group::view::{ClusterView, REPORT_GAP};
 use crate::machine::StateMachine;
@@ -41,6 +41,9 @@ use crate::machine::StateMachine;
 /// Number of election timeouts for which a node with an unverified state lets others campaign
 /// first.
 const DEFERRED_ELECTIONS: u64 = 2;
+/// Number of election timeouts without a leader after which a node that is set aside campaigns all the
+/// same. It may have the longest log, which it then passes on with the leadership.
+const STRANDED_ELECTIONS: u64 = 4;
 
 /// What a node of an application remembers in order to protect deploys, apart from its verifier.
 #[derive(Default)]
@@ -50,9 +53,11 @@ pub(super) struct Deploys {
     repairs: Repairs,
     /// This follower's own requests for a repair.
     repair_requests: RepairRequests,
-    /// Replies from the leader that are held back in favour of this node's own replies, which its
-    /// callers are certain to be able to decode.
-    held_replies: BTreeMap<RequestId, (Time, Outcome)>,
+    checks: Checks,
+    /// The last change of the state when this leader's successor was last confirmed.
+    handed_over_at: Option<LogIndex>,
+    /// Since when this node has been set aside without a leader.
+    stranded_since: Option<Time>,
     /// The fitness that this node last reported to the others.
     fitness: Fitness,
     /// Until when this node leaves the election to nodes whose state is certain.
@@ -65,8 +70,7 @@ pub(super) struct Deploys {
     has_replayed: bool,
     /// This leader has kept requests waiting, because it may not append commands yet.
     pub has_held_commands: bool,
-    /// The progress of the snapshot for a clean stop.
-    stop: Option<StopStage>,
+    stop: Option<Stop>,
 }
 
 impl Deploys {
@@ -109,8 +113,12 @@ impl Deploys {
         if !view.records_outcomes() {
             return false;
         }
-        self.request_records(view, applier, outbox);
-        self.advance_repairs(view, applier, snapshots, outbox)
+        if makes_checks(view, applier) && !applier.deployment.is_handing_over {
+            self.handed_over_at = None;
+        }
+        let needs_entry = self.advance_repairs(view, applier, snapshots, outbox);
+        self.advance_checks(view, applier, snapshots, outbox);
+        needs_entry
     }
 
     /// Returns the fitness to lead that this node reports.
@@ -126,12 +134,16 @@ impl Deploys {
         is_retiring: bool,
     ) -> bool {
         let Some(verifier) = applier.deployment.verifier() else { return false };
-        let is_reluctant = is_retiring || !verifier.is_trusted();
+        let differs_again = self.repair_requests.repeated.is_some();
+        let is_reluctant = is_retiring || !verifier.is_trusted() || differs_again;
         let fitness = match verifier.is_quarantined(applier.applied()) {
             true => Fitness::SetAside,
             false if is_reluctant && view.records_outcomes() => Fitness::Reluctant,
             false => Fitness::Fit,
         };
+        let is_stranded =
+            fitness == Fitness::SetAside && view.state().leader(view.replica()).is_none();
+        self.stranded_since = is_stranded.then(|| self.stranded_since.unwrap_or(view.now));
         std::mem::replace(&mut self.fitness, fitness) != fitness
     }
 
@@ -139,7 +151,21 @@ impl Deploys {
     #[inline]
     pub fn is_unfit_to_decide(&self, view: ClusterView) -> bool {
         let defers = view.now < self.defers_until && !view.leads();
-        self.fitness == Fitness::SetAside || self.is_saving() || defers
+        (self.fitness == Fitness::SetAside && !self.must_pass_on_log(view))
+            || self.is_saving()
+            || defers
+    }
+
+    /// Returns whether no leader emerges, although a voter with the right state runs.
+    fn must_pass_on_log(&self, view: ClusterView) -> bool {
+        let timeout = Micros(STRANDED_ELECTIONS * view.replica().config.election.0);
+        let could_lead = |voter| {
+            let report = view.peers.current_report(voter).filter(|_| view.hears(voter, REPORT_GAP));
+            report.is_some_and(|it| it.fitness != Fitness::SetAside)
+        };
+        self.stranded_since.is_some_and(|since| view.now >= since + timeout)
+            && !view.leads()
+            && view.roster().data_voters().any(could_lead)
     }
 
     /// Returns what this node's health report says about its program.
@@ -148,35 +174,19 @@ impl Deploys {
         view: ClusterView,
         applier: &Applier<impl StateMachine>,
     ) -> ProgramCheck {
+        let repeated = self.repair_requests.repeated.as_ref().map(|difference| {
+            format!(
+                "{difference}, although its state had just been repaired. The leader's state is \
+                 unchanged: start the previous program, or see docs/deploys.md"
+            )
+        });
         ProgramCheck {
-            is_verified: applier.deployment.is_trusted() && !holds_commands(view, applier),
-            refusal: self.refusal(view, applier),
+            is_verified: applier.deployment.is_trusted()
+                && !is_unprepared_leader(view, applier)
+                && repeated.is_none(),
+            refusal: self.refusal(view, applier).or(repeated),
             versions: versions::of(view, applier.sessions().version()),
         }
-    }
-
-    /// Keeps the leader's reply to a write until this node has its own, or for an election timeout.
-    pub fn hold_reply(&mut self, view: ClusterView, id: RequestId, outcome: Outcome) {
-        self.held_replies.insert(id, (view.now + view.replica().config.election, outcome));
-    }
-
-    /// Returns the leader's reply to a request, if it was held back.
-    pub fn take_held_reply(&mut self, id: RequestId) -> Option<Outcome> {
-        self.held_replies.remove(&id).map(|(_, outcome)| outcome)
-    }
-
-    /// Returns the leader's held replies for which this node has not produced its own in time.
-    pub fn release_held_replies(
-        &mut self,
-        applier: &Applier<impl StateMachine>,
-        pending: &Requests,
-        now: Time,
-    ) -> Vec<(RequestId, Outcome)> {
-        let differs = applier.deployment.verifier().is_some_and(|it| it.difference().is_some());
-        let is_over = |id: &RequestId, (until, _): &mut (_, _)| {
-            differs || now >= *until || pending.get(*id).is_none()
-        };
-        self.held_replies.extract_if(.., is_over).map(|(id, (_, outcome))| (id, outcome)).collect()
     }
 
     /// Tells the verifier whether the deep checks can find and heal a wrong node, and returns the
@@ -212,7 +222,7 @@ impl Deploys {
             digests.request_check();
         }
         let is_news = std::mem::replace(&mut self.exchange.differed_at, differed_at) != differed_at;
-        verifier.wants_digest |= is_news && differed_at.is_some() && !trusts;
+        verifier.wants_check |= is_news && differed_at.is_some() && !trusts;
         trusts
     }
 }
@@ -221,10 +231,16 @@ fn decides_outcomes(applier: &Applier<impl StateMachine>) -> bool {
     applier.deployment.verifier().is_some_and(|verifier| verifier.role() == VerifierRole::Decides)
 }
 
-/// Returns whether a leader must hold back new commands: until it has reproduced what was
-/// decided, and until the log records the first version.
+/// Returns whether a leader must hold back new commands.
 #[inline]
 pub(super) fn holds_commands(view: ClusterView, applier: &Applier<impl StateMachine>) -> bool {
+    (applier.deployment.is_handing_over && view.leads()) || is_unprepared_leader(view, applier)
+}
+
+/// Returns whether this node leads, but has not reproduced what was decided, or the log does not
+/// record the first version yet.
+#[inline]
+fn is_unprepared_leader(view: ClusterView, applier: &Applier<impl StateMachine>) -> bool {
     let Some(verifier) = applier.deployment.verifier().filter(|_| view.records_outcomes()) else {
         return false;
     };
@@ -250,17 +266,4 @@ pub(super) fn refuse_unreadable(
             *command = refusal.into();
         }
     }
-}
-
-/// Returns whether a caller should get this node's own reply to its write, if that agrees with the
-/// leader's. If the leader runs another version, the caller's type may have other fields.
-pub(super) fn prefers_own_reply(
-    view: ClusterView,
-    machine: &impl StateMachine,
-    leader: NodeId,
-) -> bool {
-    let version = || view.peers.current_report(leader).map(|it| it.application_version);
-    view.records_outcomes()
-        && machine.scheduling().is_typed()
-        && version().is_some_and(|it| it != view.settings.version)
 }

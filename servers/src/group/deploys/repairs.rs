@@ -1,5 +1,6 @@
 //! Repairs a follower whose state differs: it asks its leader for a snapshot until it has one. The
-//! leader first checks itself, and then sends a snapshot that is ahead of the follower's state.
+//! leader first checks itself, and then sends a snapshot that is ahead of the follower's state. A
+//! follower that cannot tell by the digests gets the snapshot of a check in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,8 @@ use states::{Micros, Time};
 use super::{Deploys, decides_outcomes};
 use crate::group::apply::applier::Applier;
 use crate::group::outbox::Outbox;
+use crate::group::outcomes::records::before;
+use crate::group::outcomes::verifier::{DifferenceKind, Verifier};
 use crate::group::snapshots::SnapshotState;
 use crate::group::view::ClusterView;
 use crate::machine::StateMachine;
@@ -72,6 +75,11 @@ impl Repairs {
         }
     }
 
+    /// Returns whether a follower has asked for a snapshot.
+    pub fn includes(&self, follower: NodeId) -> bool {
+        self.followers.contains_key(&follower)
+    }
+
     /// Forgets all repairs. The followers ask again.
     pub fn clear(&mut self) {
         self.followers.clear();
@@ -125,6 +133,10 @@ pub struct RepairRequests {
     pub has_failed: bool,
     /// The first difference after which this node's state was replaced.
     pub repaired: Option<String>,
+    /// The present leader has repaired this node's state.
+    is_repaired: bool,
+    /// A difference that this node has found after that.
+    pub repeated: Option<String>,
 }
 
 impl RepairRequests {
@@ -151,6 +163,7 @@ impl RepairRequests {
     /// Clears the backoff, so that a new leader is asked at once. It may run a different program.
     pub fn on_new_leader(&mut self) {
         (self.next, self.last_pause, self.has_failed) = (Time(0), None, false);
+        (self.is_repaired, self.repeated) = (false, None);
     }
 }
 
@@ -172,7 +185,7 @@ impl Deploys {
                     needs_entry |= self.advance_repair_of(view, applier, snapshots, node);
                 }
             }
-        } else if applier.deployment.is_halted() {
+        } else {
             self.request_repair(view, applier, snapshots, outbox);
         }
         snapshots.sending.repairs = self.repairs.recipients();
@@ -233,16 +246,22 @@ impl Deploys {
         snapshots: &SnapshotState<M>,
         outbox: &mut Outbox,
     ) {
-        let Some(leader) = view.other_leader() else { return };
+        let (Some(leader), Some(verifier)) = (view.other_leader(), applier.deployment.verifier())
+        else {
+            return;
+        };
+        let applied = match verifier.snapshot_to_compare() {
+            Some(check) => before(check),
+            None if verifier.is_halted() => applier.applied(),
+            None => return,
+        };
+        if verifier.is_halted() && self.repair_requests.is_repaired && is_fault(verifier) {
+            self.repair_requests.repeated =
+                applier.deployment.describe_difference(applier.machine());
+        }
         if !snapshots.receiving.has_file() && self.repair_requests.may_request(view.now) {
-            let claim = applier
-                .deployment
-                .verifier()
-                .and_then(|it| it.differing_digest())
-                .cloned()
-                .unwrap_or_default();
-            let request = OutcomeMessage::Repair { applied: applier.applied(), claim };
-            outbox.send(leader, Content::Outcomes(request));
+            let claim = verifier.claim().unwrap_or_default();
+            outbox.send(leader, Content::Outcomes(OutcomeMessage::Repair { applied, claim }));
         }
     }
 
@@ -256,9 +275,15 @@ impl Deploys {
         self.repairs.on_sent(to);
     }
 
-    /// Notes that the program cannot read the snapshot that was to repair its state.
-    pub fn on_repair_failed(&mut self, now: Time) {
-        self.repair_requests.on_ended(true, now);
+    /// Notes that the program cannot read the leader's snapshot.
+    pub fn on_snapshot_unreadable(&mut self, applier: &mut Applier<impl StateMachine>, now: Time) {
+        let Some(verifier) = applier.deployment.verifier_mut() else { return };
+        if verifier.snapshot_to_compare().is_some() {
+            verifier.on_snapshot_loaded(None);
+        }
+        if verifier.is_halted() {
+            self.repair_requests.on_ended(true, now);
+        }
     }
 
     /// Returns the first difference after which this node's state was replaced.
@@ -279,11 +304,12 @@ impl Deploys {
         };
         self.repair_requests.on_ended(false, now);
         // A node without a snapshot has applied history that no later program has to reproduce.
-        if is_first_state {
+        if is_first_state || !applier.deployment.verifier().is_some_and(is_fault) {
             info!("continuing from the leader's snapshot, since {difference}");
         } else {
             warn!("continuing from the leader's snapshot, since {difference}");
             self.repair_requests.repaired.get_or_insert(difference);
+            self.repair_requests.is_repaired = true;
         }
     }
 
@@ -310,7 +336,13 @@ impl Deploys {
         } else {
             return None;
         };
-        let difference = applier.deployment.describe_difference(applier.machine())?;
+        let difference =
+            applier.deployment.describe_difference(applier.machine()).or_else(|| {
+                let check = applier.deployment.verifier()?.missed_check()?;
+                Some(format!(
+                    "this program cannot tell whether it has the state after entry {check}"
+                ))
+            })?;
         Some(format!(
             "{difference}; {why}. The data is unchanged: start the previous program. If the \
              program is the same, a command is not deterministic: correct it, and start once with \
@@ -319,13 +351,20 @@ impl Deploys {
     }
 }
 
-/// Returns whether this node needs the snapshot to repair its state, although its log has the
-/// same entries.
-pub(crate) fn needs_as_repair(
+/// Returns whether a node's difference proves that its state is wrong.
+fn is_fault(verifier: &Verifier) -> bool {
+    verifier.difference().is_some_and(|it| it.cause != DifferenceKind::Order)
+}
+
+/// Returns whether this node needs the snapshot to repair or to compare its state, although its log
+/// has the same entries.
+pub(crate) fn needs_despite_log(
     view: ClusterView,
     applier: &Applier<impl StateMachine>,
     meta: &SnapshotMeta,
 ) -> bool {
-    applier.deployment.is_halted()
-        && (applier.applied().next()..=view.replica().commit_index()).contains(&meta.position.index)
+    let Some(verifier) = applier.deployment.verifier() else { return false };
+    let (index, later) = (meta.position.index, applier.applied().next());
+    verifier.snapshot_to_compare() == Some(index)
+        || (verifier.is_halted() && (later..=view.replica().commit_index()).contains(&index))
 }

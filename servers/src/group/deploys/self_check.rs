@@ -3,8 +3,8 @@
 //! that has changed it.
 
 use messages::LogIndex;
-use messages::field_hashes::Agreement;
-use messages::outcomes::OutcomeRecord;
+use messages::digests::StateSummary;
+use messages::outcomes::DigestKind;
 
 use super::{Deploys, decides_outcomes};
 use crate::group::apply::applier::Applier;
@@ -14,7 +14,6 @@ use crate::group::outcomes::hash_state;
 use crate::group::snapshots::{ReplicatedState, SnapshotState, restore};
 use crate::group::view::ClusterView;
 use crate::machine::StateMachine;
-use crate::machine::hooks::field_hashes;
 use crate::os::log::warn;
 use crate::os::panics::catch;
 use crate::storage::snapshot_files::SnapshotFiles;
@@ -23,8 +22,7 @@ use crate::storage::{self, Disk, Fetcher};
 /// A replayed state that has the claimed digest.
 pub struct Rebuilt<M> {
     pub(crate) applier: Applier<M>,
-    /// The entry and the digest of that state.
-    pub(crate) record: OutcomeRecord,
+    digest: StateSummary,
 }
 
 impl SelfCheckTask {
@@ -51,10 +49,10 @@ impl SelfCheckTask {
                 .apply_all(&log, claim.index, usize::MAX, |piece| fetcher.read(&disk, piece))
                 .ok()?;
             applier.check().ok()?;
-            let mut digest = hash_state(field_hashes(&mut applier.machine));
-            digest.version = program.version;
-            let agrees = digest.compare(&claim.digest) == Agreement::Equal;
-            agrees.then(|| Rebuilt { applier, record: OutcomeRecord { digest, ..claim } })
+            let digest = hash_state(applier.deployment.digest_steps(&mut applier.machine));
+            let agrees =
+                digest.digest.content == claim.digest.content && !claim.digest.is_missing();
+            agrees.then_some(Rebuilt { applier, digest })
         };
         catch(replay).ok().flatten()
     }
@@ -85,18 +83,21 @@ impl Deploys {
     /// Handles the result of a [`SelfCheckTask`]. Returns whether that has replaced this node's state.
     pub fn on_self_check_result<M: StateMachine>(
         &mut self,
+        view: ClusterView,
         rebuilt: Option<Rebuilt<M>>,
         applier: &mut Applier<M>,
-        snapshots: &SnapshotState<M>,
+        snapshots: &mut SnapshotState<M>,
     ) -> bool {
         self.repairs.is_checking = false;
-        let Some(Rebuilt { applier: replayed, record: OutcomeRecord { index, kind, digest, .. } }) =
-            rebuilt
-        else {
+        let Some(Rebuilt { applier: replayed, digest }) = rebuilt else { return false };
+        let index = replayed.applied();
+        // States that differ only in the order of a list have the same content.
+        let recorded = applier.deployment.verifier().and_then(|it| it.records.get(index));
+        if recorded.is_some_and(|it| it.digest.content == digest.digest.content) {
             return false;
-        };
+        }
         let is_stored = snapshots.newest().is_some_and(|it| it.position.index > index)
-            || snapshots.local.is_in_progress();
+            || (snapshots.local.is_in_progress() && !self.checks.holds_snapshot());
         if !decides_outcomes(applier) || is_stored || applier.replaced.is_some() {
             // The followers ask again, and the next replay begins at the newer snapshot.
             self.repairs.clear();
@@ -106,11 +107,14 @@ impl Deploys {
         warn!("this node has rebuilt its state, since {text}");
         self.repair_requests.repaired.get_or_insert(text);
         self.repairs.clear();
+        if self.checks.abandon().is_some() {
+            snapshots.local.cancel();
+        }
         applier.rewind(replayed);
         applier.machine().hosting().on_installed();
         if let Some(verifier) = applier.deployment.verifier_mut() {
             verifier.records.truncate(index);
-            verifier.records.set_digest(index, kind, digest);
+            verifier.records.set_digest(index, view.settings.version, DigestKind::Cheap, &digest);
         }
         true
     }

@@ -2,13 +2,13 @@
 //! applied an entry, so this tracks the version in force, and passes replies and digests to the
 //! [`Verifier`].
 
-use messages::field_hashes::FieldHashes;
+use messages::digests::StateSummary;
 use messages::outcomes::DigestKind;
 use messages::{Item, Level, LogIndex};
 
 use super::Program;
-use super::verifier::{DifferenceKind, EntryOutcome, Verifier};
-use crate::machine::hooks::{FieldHashSteps, field_hashes};
+use super::verifier::{DifferenceKind, EntryOutcome, Hashed, Verifier};
+use crate::machine::hooks::{StateDigestSteps, state_digest};
 use crate::machine::{StateMachine, Upgrade};
 use crate::os::panics::catch;
 use crate::storage::WalError;
@@ -33,7 +33,9 @@ pub(crate) struct Deployment {
     /// them.
     owes_reset: bool,
     /// The digest that is to be computed in the background, and the entry after which it was taken.
-    costly_digest: Option<(LogIndex, FieldHashSteps)>,
+    costly_digest: Option<(LogIndex, StateDigestSteps)>,
+    /// Whether this leader appends no commands, so that a check covers all that it has acknowledged.
+    pub is_handing_over: bool,
     /// How far the log could be applied in the last turn.
     pub commit: LogIndex,
 }
@@ -44,11 +46,11 @@ pub(crate) enum WithheldChanges {
     Reset,
 }
 
-/// Adds up the steps of a digest. The result has no fields if the state machine panics.
-pub fn hash_state(steps: impl Iterator<Item = FieldHashes>) -> FieldHashes {
-    let add = |mut sum: FieldHashes, step: FieldHashes| {
-        sum.add_all(&step);
-        sum
+/// Adds up the steps of a digest. The result is missing if the state machine panics.
+pub fn hash_state(steps: impl Iterator<Item = StateSummary>) -> StateSummary {
+    let add = |mut sum: StateSummary, step: StateSummary| {
+        sum.fields.extend(step.fields);
+        StateSummary { digest: sum.digest + step.digest, ..sum }
     };
     catch(|| steps.reduce(add)).ok().flatten().unwrap_or_default()
 }
@@ -64,6 +66,7 @@ impl Deployment {
             failure: None,
             owes_reset: false,
             costly_digest: None,
+            is_handing_over: false,
             commit: LogIndex(0),
         }
     }
@@ -175,12 +178,10 @@ impl Deployment {
         index: LogIndex,
         items: &[Item],
     ) -> Option<EntryOutcome> {
-        let mut outcome = self.active_verifier(level).map(|_| EntryOutcome::default());
-
         let to = match items {
             [Item::RaiseApplicationVersion(to)] => from.max(*to),
             _ if items.iter().any(|item| item.command().is_some()) => from,
-            _ => return outcome,
+            _ => return self.active_verifier(level).map(|_| EntryOutcome::default()),
         };
         self.last_change = index;
         let was_pristine = std::mem::take(&mut self.is_pristine);
@@ -194,11 +195,11 @@ impl Deployment {
         if to > from && !was_pristine && refusal.is_none() && to <= self.program.version {
             machine.on_upgrade(Upgrade::new(from, to));
         }
-        match &mut outcome {
-            Some(outcome) => outcome.begin(refusal),
-            None => self.failure = refusal,
-        }
-        outcome
+        let Some(verifier) = self.active_verifier(level) else {
+            self.failure = refusal;
+            return None;
+        };
+        Some(verifier.begin_change(index, refusal))
     }
 
     /// Passes an applied entry's outcome to the verifier. Returns whether callers may get its
@@ -239,11 +240,10 @@ impl Deployment {
     /// Lets a leader record a digest with the outcomes, so that followers have it before any caller
     /// has its reply.
     pub fn record_digest(&mut self, machine: &mut impl StateMachine, applied: LogIndex) {
-        let Some((true, anyway)) = self.verifier().map(Verifier::digest_to_record) else { return };
-        if machine.versioned_mut().is_some_and(|it| it.is_hashing_cheap()) {
+        if self.verifier().is_some_and(Verifier::lacks_cheap_digest)
+            && machine.versioned_mut().is_some_and(|it| it.is_hashing_cheap())
+        {
             self.take_digest(machine, applied, DigestKind::Cheap);
-        } else if anyway {
-            self.take_digest(machine, applied, DigestKind::Costly);
         }
     }
 
@@ -262,32 +262,30 @@ impl Deployment {
         }
     }
 
-    /// Takes the digest that goes with a snapshot. Returns whether the state may be stored.
+    /// Returns whether the state may be stored. Each snapshot of a leader begins a check.
     pub fn check_before_snapshot(
         &mut self,
         machine: &mut impl StateMachine,
         applied: LogIndex,
         level: Level,
     ) -> bool {
-        let Some(verifier) = self.active_verifier(level) else {
-            return true;
-        };
-        let is_computing = verifier.is_computing();
-        if !verifier.is_trusted() {
-            return false;
+        let Some(verifier) = self.active_verifier(level) else { return true };
+        let may_store = verifier.may_store() && verifier.lost_digest.is_none();
+        if may_store && verifier.makes_checks() {
+            self.take_digest(machine, applied, DigestKind::Check);
         }
-        if machine.versioned_mut().is_some_and(|it| it.is_hashing_cheap()) {
-            self.take_digest(machine, applied, DigestKind::Cheap);
-        } else if !is_computing {
-            self.take_digest(machine, applied, DigestKind::Costly);
-        }
-        self.verifier().is_some_and(|it| it.is_trusted() && it.lost_digest.is_none())
+        may_store
     }
 
-    fn take_digest(&mut self, machine: &mut impl StateMachine, index: LogIndex, kind: DigestKind) {
+    /// Takes a digest of the state after `index`. Only a cheap one is computed at once.
+    pub fn take_digest(
+        &mut self,
+        machine: &mut impl StateMachine,
+        index: LogIndex,
+        kind: DigestKind,
+    ) {
+        let steps = self.digest_steps(machine);
         let Some(verifier) = &mut self.verifier else { return };
-        let none = |_| -> FieldHashSteps { Box::new(std::iter::empty()) };
-        let steps = catch(|| field_hashes(machine)).unwrap_or_else(none);
         if kind == DigestKind::Cheap {
             verifier.on_digest(index, kind, hash_state(steps));
         } else {
@@ -296,15 +294,21 @@ impl Deployment {
         }
     }
 
+    /// Returns the steps of this program's digest of a machine.
+    pub fn digest_steps(&self, machine: &mut impl StateMachine) -> StateDigestSteps {
+        let none = |_| -> StateDigestSteps { Box::new(std::iter::empty()) };
+        catch(|| state_digest(machine, self.program.version)).unwrap_or_else(none)
+    }
+
     /// Returns the digest that is to be computed in the background.
-    pub fn take_costly_digest(&mut self) -> Option<(LogIndex, FieldHashSteps)> {
+    pub fn take_costly_digest(&mut self) -> Option<(LogIndex, StateDigestSteps)> {
         self.costly_digest.take()
     }
 
     /// Handles a digest that was computed in the background.
-    pub fn on_costly_digest(&mut self, index: LogIndex, digest: FieldHashes) {
+    pub fn on_hashed(&mut self, index: LogIndex, hashed: Hashed, state: StateSummary) {
         if let Some(verifier) = &mut self.verifier {
-            verifier.on_digest(index, DigestKind::Costly, digest);
+            verifier.on_hashed(index, hashed, state);
         }
     }
 
@@ -322,10 +326,12 @@ impl Deployment {
             DifferenceKind::Replies => {
                 format!("this program gives another reply to entry {index}{command}")
             }
-            DifferenceKind::State(agreed) => format!(
-                "this program has another state after entry {index}{command}, which last agreed \
-                 after entry {agreed}"
+            DifferenceKind::State { agreed_at, field } => format!(
+                "this program has another state after entry {index}{command}{}, which last agreed \
+                 after entry {agreed_at}",
+                field.as_ref().map(|name| format!(" in the field {name:?}")).unwrap_or_default()
             ),
+            DifferenceKind::Order => format!("a list is in another order after entry {index}"),
             DifferenceKind::Unreadable(why) => {
                 format!("this program cannot apply entry {index}{command}: {why}")
             }

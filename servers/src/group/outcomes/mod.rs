@@ -5,11 +5,13 @@
 //! In reading order:
 //! - [`records`]: the decided outcomes and digests, and their file;
 //! - [`verifier`]: compares what this node computes with them;
+//! - [`comparison`]: what follows from two digests that are not equal;
 //! - `deployment`: feeds the verifier while entries are applied.
 //!
 //! This knows no other part of the group. What the nodes do with the results is in
 //! [`deploys`](super::deploys).
 
+pub mod comparison;
 pub(super) mod deployment;
 pub mod records;
 pub mod verifier;

@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included};
 
-use messages::field_hashes::FieldHashes;
+use bytes::Bytes;
+use messages::digests::StateSummary;
 use messages::outcomes::{DigestKind, OutcomeRange, OutcomeRecord};
 use messages::{ClusterId, LogIndex, wire};
 
@@ -22,13 +23,16 @@ pub struct Records {
     by_index: BTreeMap<LogIndex, OutcomeRecord>,
     /// The entries whose records have a digest.
     digests: BTreeSet<LogIndex>,
+    /// The last entry after which a check has begun, and the last one after which one has finished.
+    last_check: LogIndex,
+    last_finished_check: LogIndex,
     /// The index up to which a leader has applied the log. An entry up to here that has no record
     /// either had no command, or its record was lost.
     decided: LogIndex,
     /// The ranges that have changed since [`take_changes`](Self::take_changes), as `after` and `through`.
     changed: Vec<(LogIndex, LogIndex)>,
     must_rewrite: bool,
-    /// Size of the digests that were added since [`take_growth`](Self::take_growth), in bytes.
+    /// Size of the records that were added since [`take_growth`](Self::take_growth), in bytes.
     growth: usize,
 }
 
@@ -64,6 +68,16 @@ impl Records {
             .and_then(|it| self.get(*it))
     }
 
+    /// Returns the last entry after which a check has begun, or zero.
+    pub fn last_check(&self) -> LogIndex {
+        self.last_check
+    }
+
+    /// Returns the last entry after which a check has finished, or zero.
+    pub fn last_finished_check(&self) -> LogIndex {
+        self.last_finished_check
+    }
+
     /// Returns whether commands follow both the last digest and the entry `snapshot`, so that a
     /// replay cannot prove the whole state.
     pub fn ends_unchecked(&self, snapshot: LogIndex) -> bool {
@@ -72,17 +86,39 @@ impl Records {
     }
 
     /// Records that this node has decided the next entry.
-    pub fn decide(&mut self, index: LogIndex, outcome: FieldHashes) {
-        if !outcome.fields.is_empty() {
-            self.insert(OutcomeRecord { index, outcome, ..OutcomeRecord::default() });
+    pub fn decide(&mut self, index: LogIndex, version: u32, replies: Bytes) {
+        if !replies.is_empty() {
+            self.insert(OutcomeRecord { index, version, replies, ..OutcomeRecord::default() });
         }
         self.extend(self.decided, index);
     }
 
-    /// Sets the digest of a decided entry.
-    pub fn set_digest(&mut self, index: LogIndex, kind: DigestKind, digest: FieldHashes) {
-        let outcome = self.by_index.remove(&index).map(|it| it.outcome).unwrap_or_default();
-        self.insert(OutcomeRecord { index, outcome, kind, digest });
+    /// Sets the digest of a decided entry, which the program `version` has computed.
+    pub fn set_digest(
+        &mut self,
+        index: LogIndex,
+        version: u32,
+        kind: DigestKind,
+        state: &StateSummary,
+    ) {
+        self.update(index, |record| {
+            (record.kind, record.digest, record.fields) =
+                (kind, state.digest, state.field_hashes());
+            (record.version, record.is_finished) = (version, false);
+        });
+    }
+
+    /// Records that the check after an entry has finished.
+    pub fn finish_check(&mut self, index: LogIndex) {
+        self.update(index, |record| record.is_finished = true);
+    }
+
+    fn update(&mut self, index: LogIndex, change: impl FnOnce(&mut OutcomeRecord)) {
+        let known = self.by_index.remove(&index);
+        self.growth = self.growth.saturating_sub(known.as_ref().map_or(0, OutcomeRecord::size));
+        let mut record = known.unwrap_or(OutcomeRecord { index, ..OutcomeRecord::default() });
+        change(&mut record);
+        self.insert(record);
         self.extend(before(index), index);
     }
 
@@ -100,6 +136,7 @@ impl Records {
             let bounds = (Excluded(after), Included(through));
             self.by_index.extract_if(bounds, |_, _| true).for_each(drop);
             self.digests.extract_if(bounds, |_| true).for_each(drop);
+            self.forget_checks(|check| after < check && check <= through);
         }
         self.complete(range)
     }
@@ -109,12 +146,15 @@ impl Records {
         if after > self.decided {
             return false;
         }
+        let progress = |it: &OutcomeRecord| (it.is_finished, it.has_digest());
         for mut record in records.into_iter().filter(|it| after < it.index && it.index <= through) {
             match self.by_index.get(&record.index) {
-                Some(known) if known.has_digest() || !record.has_digest() => continue,
-                Some(known) => record.outcome.clone_from(&known.outcome),
+                Some(known) if progress(known) >= progress(&record) => continue,
+                Some(known) => record.replies.clone_from(&known.replies),
                 None => {}
             }
+            // A slice would keep the whole frame alive in which it has arrived.
+            record.replies = Bytes::copy_from_slice(&record.replies);
             self.insert(record);
         }
         if after < through {
@@ -127,6 +167,7 @@ impl Records {
     pub fn truncate(&mut self, last: LogIndex) {
         self.by_index.retain(|index, _| *index <= last);
         self.digests.retain(|index| *index <= last);
+        self.forget_checks(|check| check > last);
         self.changed.clear();
         (self.decided, self.must_rewrite) = (self.decided.min(last), true);
     }
@@ -138,21 +179,48 @@ impl Records {
         (self.decided, self.must_rewrite) = (self.decided.max(first), true);
     }
 
-    /// Drops all but the latest `count` records once there are twice as many.
-    pub fn keep_latest(&mut self, count: usize) {
-        if self.by_index.len() > 2 * count
-            && let Some(first) = self.by_index.keys().nth_back(count)
-        {
-            self.compact(*first);
+    /// Returns the first entry from which on the records take at most `bytes` of memory.
+    pub fn first_within(&self, bytes: usize) -> LogIndex {
+        let mut size = 0;
+        let too_old = self.by_index.values().rev().find(|record| {
+            size += size_of::<OutcomeRecord>() + record.size();
+            size > bytes
+        });
+        too_old.map_or(LogIndex(0), |record| record.index.next())
+    }
+
+    /// Drops all but the latest records that take `bytes`, whenever a quarter of that was added.
+    pub fn keep_latest(&mut self, bytes: usize) {
+        if self.growth > bytes / 4 {
+            self.compact(self.first_within(bytes));
+            self.growth = 0;
         }
     }
 
     fn insert(&mut self, record: OutcomeRecord) {
         if record.kind != DigestKind::Absent {
             self.digests.insert(record.index);
-            self.growth += record.digest.size();
         }
+        if record.has_check() {
+            self.last_check = self.last_check.max(record.index);
+        }
+        if record.is_finished {
+            self.last_finished_check = self.last_finished_check.max(record.index);
+        }
+        self.growth += record.size();
         self.by_index.insert(record.index, record);
+    }
+
+    /// Goes back to earlier checks if the records of the last ones were removed.
+    fn forget_checks(&mut self, is_removed: impl Fn(LogIndex) -> bool) {
+        let last = |is_wanted: fn(&OutcomeRecord) -> bool| {
+            let records = self.digests.iter().rev().filter_map(|it| self.by_index.get(it));
+            records.filter(|it| is_wanted(it)).map(|it| it.index).next().unwrap_or_default()
+        };
+        if is_removed(self.last_check) || is_removed(self.last_finished_check) {
+            (self.last_check, self.last_finished_check) =
+                (last(OutcomeRecord::has_check), last(|it| it.is_finished));
+        }
     }
 
     fn extend(&mut self, after: LogIndex, through: LogIndex) {
@@ -209,7 +277,7 @@ impl Records {
         self.must_rewrite || !self.changed.is_empty()
     }
 
-    /// Returns the size of the digests that were added since the last call. They count towards the
+    /// Returns the size of the records that were added since the last call. They count towards the
     /// log's size, since only a snapshot frees them.
     pub fn take_growth(&mut self) -> u64 {
         std::mem::take(&mut self.growth) as u64

@@ -3,21 +3,29 @@
 //! difference decide an outcome.
 //!
 //! ```text
-//!            commands from before its start, or without a record
+//!          a start, commands without a record, or a digest of another shape
 //!  trusted ───────────────────────────────────────────────────▶ unconfirmed
-//!    ▲ │ ▲────────────── a digest matches the leader's ──────────────┘ │
-//!    │ └─ other replies ─▶ doubting ── a digest differs ─▶ halted ◀────┘
-//!    ├── a later digest matches ─┘                           │
-//!    └───────────────── the leader's snapshot is installed ──┘
+//!    ▲ │ ▲────────────── its state matches the leader's ─────────────┘ │
+//!    │ └─ other replies ─▶ doubting ── its state differs ─▶ halted ◀───┘
+//!    ├── a later state matches ──┘                            │
+//!    └───────────────── the leader's snapshot is installed ───┘
 //! ```
+//!
+//! This file has the replies and the decisions, and `states` has the comparisons of states.
+
+mod states;
 
 use bytes::Bytes;
 use messages::LogIndex;
-use messages::field_hashes::{Agreement, FieldHashes, FieldPath};
+use messages::digests::Agreement;
 use messages::outcomes::{DigestKind, OutcomeRecord};
 
+pub use self::states::Hashed;
+use self::states::{Doubt, OwnDigest};
 use super::Program;
+use super::comparison::Comparison;
 use super::records::Records;
+use crate::machine::hooks::Replies;
 use crate::os::log::warn;
 
 /// This node's role in deciding outcomes.
@@ -39,8 +47,15 @@ pub enum VerifierRole {
 pub enum DifferenceKind {
     /// The replies of the entry.
     Replies,
-    /// The state after the entry, which last agreed after this earlier one.
-    State(LogIndex),
+    /// The state after the entry.
+    State {
+        /// The last entry after which it agreed.
+        agreed_at: LogIndex,
+        /// An outermost field that differs, if that is known.
+        field: Option<String>,
+    },
+    /// Only the order of a list. The leader's state is copied, but the program may be right.
+    Order,
     /// The program cannot apply the entry, for this reason.
     Unreadable(String),
 }
@@ -65,18 +80,11 @@ pub struct Difference {
 /// What applying the commands of one entry has produced so far.
 #[derive(Debug, Default)]
 pub struct EntryOutcome {
-    /// The hashes of the replies.
-    pub replies: FieldHashes,
+    /// The replies.
+    pub replies: Replies,
     /// Why the program cannot apply one of the commands.
     pub unreadable: Option<String>,
-}
-
-impl EntryOutcome {
-    /// Notes that the entry changes the state, unless the program cannot apply it for this reason.
-    pub fn begin(&mut self, refusal: Option<String>) {
-        self.replies.add(FieldPath::ROOT, 0);
-        self.unreadable = refusal;
-    }
+    is_change: bool,
 }
 
 /// Compares a node's results with the recorded outcomes, and tracks whether its state can be
@@ -90,30 +98,49 @@ pub struct Verifier {
     /// Whether the nodes' deep checks can tell which node is wrong, and heal it.
     trusts_majority: bool,
     part: VerifierRole,
+    /// The entry of the snapshot with which this process started.
+    loaded_at: LogIndex,
     /// The last entry that was decided before this process started.
     replay_end: LogIndex,
     /// The last decided index when a leader first sent this process any outcomes.
     first_decided_by_leader: Option<LogIndex>,
-    /// The last entry that this node has applied without verification. A leader's digest must
+    /// The same for the present leader, which has no snapshots of earlier checks.
+    first_decided_in_term: Option<LogIndex>,
+    /// The last entry that this node has applied without verification. A leader's state must
     /// confirm it.
     unconfirmed: Option<LogIndex>,
+    /// The state was repaired, and the program has applied no command to it yet.
+    is_on_probation: bool,
     difference: Option<Difference>,
-    /// The digest in `own_digest` differs from the recorded one.
+    /// The state of `own_digest` differs from the recorded one.
     digest_differs: bool,
-    /// The last entry after which the state is known to have agreed.
+    /// The last entry after which another node is known to have had the same state.
     agreed_at: LogIndex,
+    /// No entry before this one has changed the state since it was last confirmed. `None` if no
+    /// entry has.
+    first_unchecked: Option<LogIndex>,
     /// The last entry that has changed the state, and its commands.
     last_change: (LogIndex, Vec<Bytes>),
     /// The last entry after which this node has begun a digest.
     hashed_at: LogIndex,
-    /// The entry whose digest is being computed in the background.
+    /// The entry after which a digest is being computed in the background.
     computing: Option<LogIndex>,
-    own_digest: Option<OutcomeRecord>,
-    /// Whether a digest is needed: a follower has a reason to compare its state, or a leader was
-    /// asked for a digest.
-    pub wants_digest: bool,
-    /// A recorded digest that this leader's state once matched, but no longer does.
+    own_digest: Option<OwnDigest>,
+    /// The check in which this follower waits for the leader's digest.
+    awaited_check: Option<LogIndex>,
+    doubt: Option<Doubt>,
+    comparison: Comparison,
+    /// The present leader's program has given a large reply of another shape.
+    has_other_replies: bool,
+    /// A stopping node applies nothing after a check that covers this entry.
+    pub stop_after: Option<LogIndex>,
+    /// Whether a check is needed: a follower has a reason to compare its state, or a leader was
+    /// asked for one.
+    pub wants_check: bool,
+    /// A digest that this leader's state once had, but no longer has.
     pub lost_digest: Option<OutcomeRecord>,
+    /// The number of entries whose replies were compared with a record.
+    pub compared_entries: u64,
 }
 
 impl Verifier {
@@ -132,17 +159,27 @@ impl Verifier {
             is_on_disk,
             trusts_majority: false,
             part: VerifierRole::Waits,
+            loaded_at: applied,
             first_decided_by_leader: None,
+            first_decided_in_term: None,
             unconfirmed: None,
+            is_on_probation: false,
             difference: None,
             digest_differs: false,
             agreed_at: applied,
+            first_unchecked: None,
             last_change: Default::default(),
             hashed_at: applied,
             computing: None,
             own_digest: None,
-            wants_digest: false,
+            awaited_check: None,
+            doubt: None,
+            comparison: Comparison::default(),
+            has_other_replies: false,
+            stop_after: None,
+            wants_check: false,
             lost_digest: None,
+            compared_entries: 0,
         }
     }
 
@@ -156,14 +193,42 @@ impl Verifier {
         self.part = part;
     }
 
+    /// Forgets what held only for the former leader.
+    pub fn on_leader_changed(&mut self) {
+        (self.part, self.first_decided_in_term, self.awaited_check) =
+            (VerifierRole::Waits, None, None);
+        (self.comparison.has_other_types, self.has_other_replies) = (false, false);
+        self.doubt = self.doubt.and(Some(Doubt::NeedsCheck));
+    }
+
     /// Lets a leader decide once it has applied and checked all that was decided before.
     pub fn begin_deciding(&mut self, applied: LogIndex) {
-        let is_through = applied >= self.records.last_decided() && self.computing.is_none();
-        if self.part == VerifierRole::Leads && is_through && !self.has_own_difference() {
+        if self.part == VerifierRole::Leads
+            && self.is_through(applied)
+            && !self.has_own_difference()
+            && self.missed_check().is_none()
+        {
             (self.part, self.unconfirmed, self.difference) = (VerifierRole::Decides, None, None);
-            self.digest_differs = false;
+            (self.digest_differs, self.doubt, self.first_unchecked) = (false, None, None);
             self.first_decided_by_leader.get_or_insert(applied);
         }
+    }
+
+    fn is_through(&self, applied: LogIndex) -> bool {
+        applied >= self.records.last_decided() && self.computing.is_none()
+    }
+
+    /// Returns a finished check whose state this node is not known to have had. Another node has it,
+    /// so this one must not lead.
+    pub fn missed_check(&self) -> Option<LogIndex> {
+        let check = self.records.last_finished_check();
+        let is_missed = self.first_unchecked.is_some_and(|change| change <= check);
+        (is_missed && !self.program.accepts_differences && !self.is_on_disk).then_some(check)
+    }
+
+    /// Lets a node that runs without a cluster go on, although it cannot compare its state.
+    pub fn ignore_missed_check(&mut self) {
+        self.first_unchecked = None;
     }
 
     /// Sets whether the nodes' deep checks can tell which node is wrong, and heal it.
@@ -180,9 +245,17 @@ impl Verifier {
         !self.trusts_majority
     }
 
-    /// Notes that the leader has decided the log this far.
-    pub fn on_leader_decided(&mut self, decided: LogIndex) {
+    /// Notes that the leader has decided the log this far. The first one is asked to confirm the state
+    /// that this process has loaded, up to `applied`.
+    pub fn on_leader_decided(&mut self, decided: LogIndex, applied: Option<LogIndex>) {
+        if self.first_decided_by_leader.is_none()
+            && self.loaded_at > LogIndex(0)
+            && !self.is_on_disk
+        {
+            self.unconfirmed = self.unconfirmed.max(applied);
+        }
         self.first_decided_by_leader.get_or_insert(decided);
+        self.first_decided_in_term.get_or_insert(decided);
     }
 
     /// Returns the difference that this node has found.
@@ -207,21 +280,30 @@ impl Verifier {
             && (self.digest_differs || self.difference.as_ref().is_some_and(|it| it.is_final))
     }
 
-    /// Returns whether this node has a difference that it cannot resolve by its own records.
+    /// Returns whether this node has a difference that it cannot resolve by its own records, or lacks
+    /// both the state of a check and a leader that could confirm its own.
     pub fn is_quarantined(&self, applied: LogIndex) -> bool {
-        let is_through = applied >= self.records.last_decided() && self.computing.is_none();
-        self.is_halted() || (self.has_own_difference() && is_through)
+        let is_stranded = self.part != VerifierRole::Follows && self.missed_check().is_some();
+        self.is_halted() || ((self.has_own_difference() || is_stranded) && self.is_through(applied))
     }
 
-    /// Returns whether the state may be stored, or be given to others.
+    /// Returns whether the state may be served, or be given to others.
     pub fn is_trusted(&self) -> bool {
         self.difference.is_none() && self.unconfirmed.is_none()
     }
 
+    /// Returns whether the state may be stored. A snapshot must not make a node forget a check that
+    /// it may yet fail.
+    pub fn may_store(&self) -> bool {
+        self.is_trusted() && self.doubt.is_none() && !self.is_in_check()
+    }
+
     /// Returns whether the entry after `applied` may be applied, once it is committed.
+    #[inline]
     pub fn may_apply_after(&self, applied: LogIndex) -> bool {
         !self.is_halted()
-            && (self.part == VerifierRole::Decides || applied < self.records.last_decided())
+            && (self.part == VerifierRole::Decides
+                || (applied < self.records.last_decided() && !self.pauses_after(applied)))
     }
 
     /// Returns whether reads must wait. Without a leader, an unconfirmed state is the best there
@@ -230,24 +312,24 @@ impl Verifier {
         let next = || self.records.last_digest(applied, commit);
         self.difference.is_some()
             || (self.unconfirmed.is_some() && self.part != VerifierRole::Waits)
-            || (self.has_changed() && next().is_some_and(|it| it.kind == DigestKind::Cheap))
+            || (self.has_changed()
+                && self.heeds_cheap_digests()
+                && next().is_some_and(|it| it.kind == DigestKind::Cheap))
     }
 
     fn has_changed(&self) -> bool {
         self.last_change.0 > self.hashed_at
     }
 
-    /// Returns whether this follower has to ask its leader for a digest.
-    pub fn lacks_digest(&self, applied: LogIndex) -> bool {
-        self.needs_digest()
-            && self.computing.is_none()
-            && self.records.last_digest(applied.next(), LogIndex(u64::MAX)).is_none()
-    }
-
-    fn needs_digest(&self) -> bool {
-        (self.has_own_difference() || self.unconfirmed.is_some() || self.wants_digest)
-            && !self.is_halted()
-            && !self.is_on_disk
+    /// Begins the outcome of an entry that changes the state, unless the program cannot apply it for
+    /// this reason.
+    pub fn begin_change(&self, index: LogIndex, unreadable: Option<String>) -> EntryOutcome {
+        let recorded = self.records.get(index).filter(|it| !it.replies.is_empty());
+        let mut replies = recorded.map_or_else(Replies::default, |record| {
+            Replies::Comparing(record.replies.clone(), Agreement::Equal)
+        });
+        replies.add_bytes(&[]); // so that an entry without replies has a record too
+        EntryOutcome { replies, unreadable, is_change: true }
     }
 
     /// Checks or records the outcome of an applied entry. Returns whether its replies may be given
@@ -255,11 +337,9 @@ impl Verifier {
     pub fn on_entry(
         &mut self,
         index: LogIndex,
-        EntryOutcome { mut replies, unreadable }: EntryOutcome,
+        EntryOutcome { replies, unreadable, is_change }: EntryOutcome,
         commands: impl Iterator<Item = Bytes>,
     ) -> bool {
-        replies.version = self.program.version;
-        let is_change = !replies.fields.is_empty();
         if is_change {
             self.last_change.0 = index;
             self.last_change.1.clear();
@@ -270,24 +350,38 @@ impl Verifier {
         {
             return false;
         }
+        let agreement = replies.agreement();
         if index > self.records.last_decided() {
-            self.records.decide(index, replies);
+            let own = if let Replies::Recording(own) = replies { own.into() } else { Bytes::new() };
+            self.records.decide(index, self.program.version, own);
             return true;
         }
-        let recorded = self.records.get(index).map(|it| &it.outcome);
-        let recorded = recorded.filter(|it| !it.fields.is_empty());
+        if !is_change {
+            return true;
+        }
+        self.first_unchecked.get_or_insert(index);
+        let recorded = self.records.get(index).map(|it| (it.version, !it.replies.is_empty()));
+        // A record that has arrived within the entry was not compared.
+        let is_on_trust = recorded
+            .is_none_or(|(_, has_replies)| has_replies && agreement.is_none())
+            || self.first_decided_by_leader.is_none_or(|told| index <= told)
+            || std::mem::take(&mut self.is_on_probation);
         // An on-disk machine is exempt: it replays almost nothing, and its digest may take hours.
-        let is_on_trust =
-            recorded.is_none() || self.first_decided_by_leader.is_none_or(|told| index <= told);
-        if is_change && is_on_trust && !self.is_on_disk {
+        if is_on_trust && !self.is_on_disk {
             self.unconfirmed = Some(index);
         }
-        match recorded {
-            Some(recorded) if replies.compare(recorded) == Agreement::Different => {
-                !self.record_difference(index, DifferenceKind::Replies, recorded.version)
+        self.compared_entries += u64::from(agreement.is_some());
+        match agreement {
+            Some(Agreement::Different) => {
+                let version = recorded.map_or(0, |(version, _)| version);
+                return !self.record_difference(index, DifferenceKind::Replies, version);
             }
-            Some(_) | None => true,
+            Some(Agreement::Unknown) => {
+                self.wants_check |= !std::mem::replace(&mut self.has_other_replies, true);
+            }
+            Some(Agreement::Equal) | None => {}
         }
+        true
     }
 
     /// Records a difference from a record that the program `version` made. Returns false if the
@@ -298,8 +392,10 @@ impl Verifier {
             return false;
         }
         let is_unreadable = matches!(cause, DifferenceKind::Unreadable(_));
-        let awaits_majority =
-            self.trusts_majority && version == self.program.version && index > self.replay_end;
+        let awaits_majority = self.trusts_majority
+            && cause != DifferenceKind::Order
+            && version == self.program.version
+            && index > self.replay_end;
         let commands = self.last_change.1.clone();
         let new =
             Difference { index, commands, cause, last: index, awaits_majority, is_final: false };
@@ -314,137 +410,21 @@ impl Verifier {
         true
     }
 
-    /// Returns the kind of digest that must be taken after `applied`, before anything else happens.
-    /// `commit` is how far the log can be applied now.
-    pub fn digest_to_check(
-        &self,
-        applied: LogIndex,
-        commit: LogIndex,
-        has_readers: bool,
-    ) -> Option<DigestKind> {
-        if self.part == VerifierRole::Decides || self.is_halted() {
-            return None;
-        }
-        let is_taken = self.own_digest.as_ref().is_some_and(|own| own.index == applied);
-        let is_new = applied > self.hashed_at || (self.needs_digest() && !is_taken);
-        let kind = self.records.get(applied).filter(|_| is_new)?.kind;
-        let is_last = || self.records.last_digest(applied.next(), commit).is_none();
-        match kind {
-            DigestKind::Absent => None,
-            DigestKind::Cheap => (has_readers || is_last()).then_some(kind),
-            DigestKind::Costly | DigestKind::Pending => {
-                let is_wanted = self.needs_digest() && self.computing.is_none() && is_last();
-                is_wanted.then_some(DigestKind::Costly)
-            }
-        }
-    }
-
-    /// Returns two flags: whether a leader should record a digest if that is cheap, and whether it
-    /// should even if that is expensive.
-    pub fn digest_to_record(&self) -> (bool, bool) {
-        let may = self.part == VerifierRole::Decides && !self.is_on_disk;
-        let is_asked = self.wants_digest && self.computing.is_none();
-        (may && (self.has_changed() || is_asked), may && is_asked)
-    }
-
-    /// Returns whether a digest is being computed in the background.
-    pub fn is_computing(&self) -> bool {
-        self.computing.is_some()
-    }
-
-    /// Notes that a digest after `index` is being computed in the background.
-    pub fn on_digest_begun(&mut self, index: LogIndex) {
-        (self.hashed_at, self.computing) = (index, Some(index));
-        if self.part == VerifierRole::Decides
-            && !self.records.get(index).is_some_and(|it| it.has_digest())
-        {
-            self.records.set_digest(index, DigestKind::Pending, FieldHashes::default());
-        }
-    }
-
-    /// Checks or records a digest of this node's state after `index`.
-    pub fn on_digest(&mut self, index: LogIndex, kind: DigestKind, mut digest: FieldHashes) {
-        if kind == DigestKind::Cheap {
-            self.hashed_at = index;
-        } else if self.computing.take_if(|computing| *computing == index).is_none() {
-            return; // the state was replaced meanwhile
-        }
-        digest.version = self.program.version;
-        let recorded = self.records.get(index).filter(|it| it.kind != DigestKind::Absent);
-        if self.part == VerifierRole::Decides {
-            let has_differed =
-                |it: &&OutcomeRecord| digest.compare(&it.digest) == Agreement::Different;
-            if let Some(lost) = recorded.filter(has_differed) {
-                self.lost_digest = Some(lost.clone());
-            }
-            self.wants_digest = false;
-            return self.records.set_digest(index, kind, digest);
-        }
-        if recorded.is_none() && self.is_trusted() {
-            return self.records.set_digest(index, kind, digest);
-        }
-        if self.own_digest.as_ref().is_none_or(|own| own.index <= index && !self.is_halted()) {
-            self.own_digest = Some(OutcomeRecord { index, kind, digest, ..Default::default() });
-            self.compare_digest();
-        }
-    }
-
-    /// Handles the arrival of the records in `after + 1..=through`, which may have arrived before.
-    pub fn on_records(&mut self, after: LogIndex, through: LogIndex) {
-        if !self.own_digest.as_ref().is_some_and(|own| after < own.index && own.index <= through) {
-            return;
-        }
-        match self.wants_digest && self.difference.is_none() {
-            // A deep check has differed since it was taken, so the state may have changed in place.
-            true => self.own_digest = None,
-            false => self.compare_digest(),
-        }
-    }
-
-    fn compare_digest(&mut self) {
-        let Some(own) = &self.own_digest else { return };
-        let index = own.index;
-        self.digest_differs = false;
-        let Some(recorded) = self.records.get(index).filter(|it| it.has_digest()) else { return };
-        let covers = self.difference.as_ref().is_some_and(|it| it.last <= index);
-        match own.digest.compare(&recorded.digest) {
-            Agreement::Equal => {
-                self.difference.take_if(|it| covers && !it.is_final);
-                self.agreed_at = index;
-            }
-            Agreement::Unknown if !covers => {}
-            Agreement::Unknown | Agreement::Different => {
-                let (cause, version) =
-                    (DifferenceKind::State(self.agreed_at), recorded.digest.version);
-                self.digest_differs = self.record_difference(index, cause, version);
-                if self.digest_differs {
-                    return;
-                }
-            }
-        }
-        if self.first_decided_by_leader.is_some_and(|told| index >= told) {
-            self.unconfirmed.take_if(|unconfirmed| *unconfirmed <= index);
-            self.wants_digest = false;
-        }
-    }
-
-    /// Returns the digest by which this node differs, if there is one.
-    pub fn differing_digest(&self) -> Option<&OutcomeRecord> {
-        self.own_digest.as_ref().filter(|_| self.digest_differs)
-    }
-
     /// Notes that a majority had this node's state after `index`.
     pub fn on_majority_agreed(&mut self, index: LogIndex) {
         if self.difference.take_if(|it| it.awaits_majority && it.last <= index).is_some() {
             (self.own_digest, self.digest_differs, self.unconfirmed) = (None, false, None);
+            self.confirm(index);
         }
     }
 
     /// Forgets all findings about the old state, after it was replaced by the state at `index`.
     pub fn on_state_replaced(&mut self, index: LogIndex) {
         self.records.skip_to(index);
+        self.is_on_probation = self.difference.is_some();
         (self.difference, self.digest_differs, self.unconfirmed) = (None, false, None);
-        (self.own_digest, self.computing, self.wants_digest) = (None, None, false);
+        (self.own_digest, self.computing, self.wants_check) = (None, None, false);
+        (self.awaited_check, self.doubt, self.first_unchecked) = (None, None, None);
         (self.agreed_at, self.hashed_at) = (index, index);
         self.last_change = Default::default();
     }

@@ -4,15 +4,18 @@
 use std::sync::Arc;
 
 use messages::{Content, LogIndex, NodeId};
-use states::{Config, Role};
+use states::{Config, Micros, Role};
 
 use super::Server;
 use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
+use crate::group::deploys::{MAX_CHECK_WAIT, makes_checks};
 use crate::machine::StateMachine;
 
 /// The priority that marks an offer as an operator's request for a transfer. No configuration
 /// allows this value.
 const OPERATOR_REQUEST_PRIORITY: u64 = u64::MAX;
+/// Minimum time that a planned change of leader waits for its check.
+const MIN_CHECK_WAIT: Micros = Micros(2_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Submits an admin request. Returns its number, under which
@@ -29,7 +32,22 @@ impl<M: StateMachine> Server<M> {
         {
             return self.admin.requests.refuse(AdminError::OlderArchiver(member));
         }
-        self.admin.requests.add(order, self.now, self.settings.client_timeout)
+        let own = self.replica().id;
+        let ends_leadership = match &order {
+            Order::HandOver(_) => true,
+            Order::Change(wanted) if wanted.is_joint() => !wanted.next_voters.contains(&own),
+            Order::Change(wanted) => !wanted.voters.contains(&own),
+            Order::RaiseLevel => false,
+        };
+        let number = self.admin.requests.add(order, self.now, self.settings.client_timeout);
+        if ends_leadership && makes_checks(self.view(), &self.applier) {
+            // Callers wait meanwhile. A stopping leader has no choice but to let them.
+            let usual = Micros(self.settings.client_timeout.0 / 2).max(MIN_CHECK_WAIT);
+            let patience = if self.admin.is_retiring { MAX_CHECK_WAIT } else { usual };
+            self.admin.requests.require_clearance(self.now + patience);
+            self.advance_handover();
+        }
+        number
     }
 
     /// Returns the results since the last call, each with the number of its admin request.

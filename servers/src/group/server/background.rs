@@ -57,8 +57,8 @@ impl<M: StateMachine> Server<M> {
                 self.checks.on_digest(digest, &mut self.applier.machine, &mut self.outbox);
                 self.act_on_findings();
             }
-            BackgroundEvent::StateHashed(index, digest) => {
-                self.applier.deployment.on_costly_digest(index, digest)
+            BackgroundEvent::StateHashed(index, hashed, state) => {
+                self.applier.deployment.on_hashed(index, hashed, state)
             }
             BackgroundEvent::NotDigested(check, why) => self.checks.digests.on_failure(check, why),
             BackgroundEvent::Scrub(only, found) => {

@@ -49,7 +49,11 @@ impl<M: StateMachine> Server<M> {
         match reason {
             // The successor may never catch up over these links.
             Drawback::SlowLinks => requests.add_resignation(to, self.now, timeout),
-            _ => drop(requests.add(Order::HandOver(Some(to)), self.now, timeout)),
+            // A check would have to wait for the very disk or snapshots that are at fault.
+            Drawback::SlowDisk | Drawback::HeldUp | Drawback::Damaged | Drawback::NotReady => {
+                requests.add(Order::HandOver(Some(to)), self.now, timeout);
+            }
+            _ => drop(self.administer(Order::HandOver(Some(to)))),
         }
         true
     }

@@ -77,7 +77,7 @@ impl<M: StateMachine> Server<M> {
             cannot_restore: self.snapshots.commit_at_restore_failure
                 == Some(self.replica().commit_index()),
             difference: deployment.describe_difference(self.machine()),
-            repaired: self.deploys.repaired_difference().map(str::to_owned),
+            repaired: self.repaired_difference().map(str::to_owned),
             resolves_differences: self.view().records_outcomes()
                 && deployment.verifier().is_some_and(|it| it.resolves_differences()),
             has_unstable_digest: self.checks.comparison().is_some_and(|it| !it.is_stable),

@@ -378,7 +378,7 @@ impl<M: StateMachine> Server<M> {
             reply,
             self.now,
         ) {
-            Some((id, ReplyEffect::Outcome(outcome))) => self.on_leaders_reply(from, id, outcome),
+            Some((id, ReplyEffect::Outcome(outcome))) => self.reply(id, outcome),
             Some((index_request, ReplyEffect::ReadAt(index, time))) => {
                 let until = local_read_deadline(self.now, self.replica());
                 self.requests

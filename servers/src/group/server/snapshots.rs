@@ -6,7 +6,8 @@ use states::{Input, Space};
 use super::Server;
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::background::BackgroundTask;
-use crate::group::deploys::repairs::needs_as_repair;
+use crate::group::deploys::repairs::needs_despite_log;
+use crate::group::outcomes::records::before;
 use crate::group::snapshots::{
     ReplicatedState, fitting_budget, meta_at_applied_index, witness_part,
 };
@@ -40,7 +41,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn take_snapshot_if_due(&mut self) {
         let has_leader = self.state().leader(self.replica()).is_some();
         let (own, replica) = (&mut self.snapshots.local, &mut self.raft.replica);
-        self.outbox.tasks.extend(match &mut self.snapshots.witness_compaction_candidates {
+        let task = match &mut self.snapshots.witness_compaction_candidates {
             None => {
                 own.take_if_due((self.now, self.wall_time), replica, has_leader, &mut self.applier)
             }
@@ -49,7 +50,9 @@ impl<M: StateMachine> Server<M> {
                 replica.set_witness_bytes_used(points.unreleased(replica, &self.applier));
                 own.take_witness_snapshot(self.now, points.next(replica))
             }
-        });
+        };
+        let task = self.deploys.begin_check(view!(self), &mut self.applier, &self.snapshots, task);
+        self.outbox.tasks.extend(task);
     }
 
     /// Advances the exports and snapshot transfers that followers and backups need.
@@ -102,10 +105,13 @@ impl<M: StateMachine> Server<M> {
             }
         }
         self.snapshots.update_log_retention(&mut self.raft.replica);
+        let covered = whole.meta.position.index;
         self.step(Input::SnapshotTaken(whole.meta));
         // The records of later entries stay, since a follower may still get those entries.
         if let Some(verifier) = self.applier.deployment.verifier_mut() {
-            verifier.records.compact(self.raft.replica.log().base().index);
+            let affordable =
+                verifier.records.first_within(self.settings.resident_bytes).min(covered);
+            verifier.records.compact(self.raft.replica.log().base().index.max(affordable));
         }
     }
 
@@ -114,10 +120,10 @@ impl<M: StateMachine> Server<M> {
             && self.replica().disk_space() == Space::Enough;
         let is_sent = |position| self.snapshots.sending.is_sending(position);
         self.outbox.tasks.extend(self.snapshots.obsolete_files.release(is_pinned, is_sent));
-        let reached = if self.applier.deployment.is_halted() {
-            self.applied()
-        } else {
-            self.replica().commit_index()
+        let reached = match self.applier.deployment.verifier() {
+            Some(verifier) if let Some(check) = verifier.snapshot_to_compare() => before(check),
+            Some(verifier) if verifier.is_halted() => self.applied(),
+            _ => self.replica().commit_index(),
         };
         self.outbox.tasks.extend(self.snapshots.receiving.abandon(reached));
     }
@@ -127,8 +133,11 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn receive_parts(&mut self, wanted: &[(NodeId, LogPosition)]) {
         let parts = self.snapshots.receiving.take_parts().into_iter();
         for (from, part) in parts {
+            if let Some(verifier) = self.applier.deployment.verifier_mut() {
+                verifier.on_snapshot_offered(part.meta.position.index);
+            }
             let is_repair = self.view().other_leader() == Some(from)
-                && needs_as_repair(self.view(), &self.applier, &part.meta);
+                && needs_despite_log(self.view(), &self.applier, &part.meta);
             if !is_repair && !wanted.contains(&(from, part.meta.position)) {
                 continue;
             }
@@ -182,7 +191,7 @@ impl<M: StateMachine> Server<M> {
         if self.raft.effects().snapshot_to_load_into_new_machine.is_some() {
             return;
         }
-        if needs_as_repair(self.view(), &self.applier, &meta) {
+        if needs_despite_log(self.view(), &self.applier, &meta) {
             self.begin_restore(&meta);
         } else {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None)); // it came too late
@@ -213,12 +222,12 @@ impl<M: StateMachine> Server<M> {
         self.snapshots.commit_at_restore_failure =
             restored.is_none().then(|| self.raft.replica.commit_index());
         let restored = restored.cloned();
-        if restored.is_none() && self.applier.deployment.is_halted() {
-            self.deploys.on_repair_failed(self.now);
+        if restored.is_none() {
+            self.deploys.on_snapshot_unreadable(&mut self.applier, self.now);
         }
         self.step(restored.clone().map(Input::SnapshotRestored));
         let is_needed = restored.is_some_and(|it| {
-            self.is_unloaded() || needs_as_repair(self.view(), &self.applier, &it)
+            self.is_unloaded() || needs_despite_log(self.view(), &self.applier, &it)
         });
         if self.raft.effects().restored_snapshot_to_activate.is_none() && !is_needed {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));

@@ -2,8 +2,8 @@
 
 use std::cell::{Cell, RefCell};
 
-use messages::field_hashes::{FieldHashes, FieldPath};
-use servers::machine::hooks::{FieldHashSteps, Versioned};
+use messages::digests::{Digest, hash_bytes};
+use servers::machine::hooks::{Replies, StateDigestSteps, Versioned};
 use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 
 /// How a release differs from the first one.
@@ -20,6 +20,8 @@ pub enum Edit {
     Validator,
     /// Another fee is stored, with the same reply.
     Fee,
+    /// Both `NewField` and `Fee`.
+    NewFieldAndFee,
     /// Odd ids cannot be read.
     Unreadable,
 }
@@ -57,7 +59,10 @@ impl Default for Ledger {
 impl Ledger {
     fn has(&self, edit: Edit) -> bool {
         let is_fixed = self.release.edit == Edit::BranchedFix && self.version_in_force >= 2;
-        self.release.edit == edit || (is_fixed && matches!(edit, Edit::Validator | Edit::Fee))
+        let has_both = self.release.edit == Edit::NewFieldAndFee;
+        self.release.edit == edit
+            || (is_fixed && matches!(edit, Edit::Validator | Edit::Fee))
+            || (has_both && matches!(edit, Edit::NewField | Edit::Fee))
     }
 }
 
@@ -94,7 +99,7 @@ impl StateMachine for Ledger {
     }
 
     fn digest(&self) -> u64 {
-        messages::field_hashes::hash_bytes(&self.rows.borrow())
+        hash_bytes(&self.rows.borrow())
     }
 
     fn has_stable_digest(&self) -> bool {
@@ -111,29 +116,26 @@ impl StateMachine for Ledger {
 }
 
 impl Versioned for Ledger {
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: Applied,
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut Replies,
     ) -> Result<(), String> {
         if self.refuse_if_unreadable(command).is_some() {
             return Err("it is odd".to_owned());
         }
         let begin = reply.len();
         self.apply(at, command, reply);
-        outcome.add(FieldPath::ROOT.at(at.place as u64), reply[begin].into());
+        outcome.add_bytes(&reply[begin..]);
         Ok(())
     }
 
-    fn field_hashes(&mut self) -> Option<FieldHashSteps> {
-        let mut hashes = FieldHashes::default();
-        hashes.add(FieldPath::ROOT.field(1), self.digest());
-        if self.has(Edit::NewField) {
-            hashes.add(FieldPath::ROOT.field(2), 0);
-        }
-        Some(Box::new(std::iter::once(hashes)))
+    fn state_digest(&mut self, _: u32) -> Option<StateDigestSteps> {
+        let rows = Digest::opaque(1 + self.rows.borrow().len() as u64, self.digest());
+        let digest = if self.has(Edit::NewField) { rows.named(2) } else { rows };
+        Some(Box::new(std::iter::once(digest.into())))
     }
 
     fn is_hashing_cheap(&mut self) -> bool {

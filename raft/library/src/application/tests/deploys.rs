@@ -2,15 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
-use messages::field_hashes::Agreement;
+use messages::digests::{Agreement, Digest};
 use serde::de::DeserializeOwned;
-use serde::ser::{SerializeSeq, SerializeStruct};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
+use servers::group::outcomes::comparison::{Comparison, SnapshotVerdict};
+use servers::machine::hooks::Replies;
 
-use crate::application::losses::Loss;
+use crate::application::commands::ApplyRules;
+use crate::application::losses::{Loss, MayDrop};
 use crate::application::stored_fields::{LoadVerdict, StoredFields};
-use crate::application::{codec, field_hashes};
+use crate::application::{codec, state_digest};
+use crate::{Application, Level};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -36,7 +39,13 @@ fn yes() -> bool {
 }
 
 fn loss<T: Serialize + DeserializeOwned>(stored: Value) -> Option<Loss> {
-    codec::read_and_compare::<T>(&rmp_serde::to_vec(&stored).unwrap(), false).unwrap().1
+    codec::read_and_compare::<T>(&rmp_serde::to_vec(&stored).unwrap(), MayDrop::default())
+        .unwrap()
+        .1
+}
+
+fn digest(value: &impl Serialize) -> Digest {
+    state_digest::of(value).digest
 }
 
 #[test]
@@ -48,7 +57,7 @@ fn only_empty_fields_may_be_dropped() {
     assert_eq!(loss::<Vec<Row>>(json!([{"id": 1}, {"old": {"key": null}}])), lost("old"));
     assert_eq!(loss::<(Row, Enabled)>(json!([{"id": 1}, {"enabled": true, "id": 0}])), None);
     assert_eq!(loss::<(Row, Enabled)>(json!([{"id": 1}, {"enabled": true, "id": 1}])), lost("id"));
-    assert_eq!(loss::<Enabled>(json!({"active": false})), Some(Loss::Replaced("active".into())));
+    assert_eq!(loss::<Enabled>(json!({"active": false})), None);
 }
 
 #[test]
@@ -60,14 +69,86 @@ fn a_narrower_type_must_keep_each_value() {
 }
 
 #[test]
-fn hashes_ignore_types_and_the_order_of_sets() {
+fn a_named_field_is_dropped_with_its_data() {
+    #[derive(Serialize)]
+    struct Old {
+        id: u64,
+        owner: Option<u8>,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct State<T> {
+        rows: Vec<T>,
+    }
+
+    let state = State { rows: vec![Old { id: 1, owner: Some(0) }, Old { id: 2, owner: Some(7) }] };
+    let (bytes, stored) =
+        (rmp_serde::to_vec_named(&state).unwrap(), StoredFields::of(&state).unwrap());
+    let cases: [(&[&str], _); 4] =
+        [(&[], true), (&["own", "id"], true), (&["owner"], false), (&["rows.owner"], false)];
+    for (named, is_lost) in cases {
+        let may_drop = MayDrop { all: false, named };
+        let of_state = codec::read_and_check::<State<Row>>(&bytes, &stored, may_drop).unwrap().1;
+        let of_command = codec::read_and_compare::<State<Row>>(&bytes, may_drop).unwrap().1;
+        assert_eq!([of_state.is_some(), of_command.is_some()], [is_lost; 2], "{named:?}");
+    }
+}
+
+#[test]
+fn digests_ignore_widths_and_the_order_of_sets() {
     let row = || Row { id: 1, tags: ('a'..='z').map(String::from).collect() };
-    assert_eq!(field_hashes::of_state(&row()), field_hashes::of_state(&Flattened { row: row() }));
-    let list = field_hashes::of_state(&vec![1_u8, 2]);
-    assert_eq!(list, field_hashes::of_state(&vec![1.0, 2.0]));
-    assert_ne!(field_hashes::of_state(&[1, 2]), field_hashes::of_state(&[2, 1]));
-    let map = |key: [u8; 2]| field_hashes::of_state(&BTreeMap::from([(key.to_vec(), 1)]));
-    assert_ne!(map([1, 2]), map([2, 1]));
+    assert_eq!(digest(&row()), digest(&row()));
+    assert_eq!(digest(&vec![1_u8, 2]), digest(&vec![1_i64, 2]));
+    assert_eq!(digest(&[1, 2]).compare(digest(&[2, 1])), Agreement::Different);
+    let map = |key: [u8; 2]| digest(&BTreeMap::from([(key.to_vec(), 1)]));
+    assert_ne!(map([1, 2]).content, map([2, 1]).content);
+}
+
+#[test]
+fn the_outermost_field_that_differs_is_named() {
+    let [one, other] = [1, 2].map(|id| state_digest::of(&Row { id, tags: HashSet::new() }));
+    assert_eq!(one.differing_field(&other.field_hashes()).as_deref(), Some("id"));
+    assert_eq!(one.differing_field(&one.field_hashes()), None);
+}
+
+/// Returns how the reply `own` compares with the record that another program has made.
+fn compare_replies<T, U>(recorded: T, own: U) -> Option<Agreement>
+where
+    T: Serialize + DeserializeOwned + Send + 'static,
+    U: Serialize + DeserializeOwned + Send + 'static,
+{
+    struct Replying<R>(R);
+    impl<R: Serialize + DeserializeOwned + Send + 'static> Application for Replying<R> {
+        type Command = ();
+        type Reply = R;
+        type Query = ();
+        type Answer = ();
+    }
+    fn add<R: Serialize + DeserializeOwned + Send + 'static>(reply: R, replies: &mut Replies) {
+        let rules = ApplyRules { level: Level::NEWEST, version: 1, accepts_losses: false };
+        let out = (&mut Vec::new(), Some(replies));
+        rules.apply::<Replying<R>, ()>(b"\xc0", out, |()| Ok(reply)).unwrap().unwrap();
+    }
+
+    let mut replies = Replies::default();
+    add(recorded, &mut replies);
+    let Replies::Recording(record) = replies else { unreachable!() };
+    replies = Replies::Comparing(record.into(), Agreement::Equal);
+    add(own, &mut replies);
+    replies.agreement()
+}
+
+#[test]
+fn a_recorded_reply_is_compared_as_this_program_decodes_it() {
+    let row = |id, tags: usize| Row { id, tags: (0..tags).map(|it| it.to_string()).collect() };
+    for tags in [0, 30, 200, 9_000] {
+        assert_eq!(compare_replies(row(1, tags), row(1, tags)), Some(Agreement::Equal), "{tags}");
+        assert_eq!(compare_replies(row(1, tags), row(2, tags)), Some(Agreement::Different));
+    }
+    assert_eq!(compare_replies(json!({"id": 1}), row(1, 0)), Some(Agreement::Equal));
+    assert_eq!(compare_replies(json!({"id": 1, "new": 5}), row(1, 0)), Some(Agreement::Equal));
+    assert_eq!(compare_replies(json!({"id": 1}), row(1, 1)), Some(Agreement::Different));
+    assert_eq!(compare_replies(json!("no row"), row(1, 0)), Some(Agreement::Different));
+    assert_eq!(compare_replies(row(1, 9_000), row(1, 9_001)), Some(Agreement::Unknown));
 }
 
 #[test]
@@ -88,81 +169,46 @@ fn an_empty_value_must_stay_empty() {
 }
 
 #[test]
-fn the_order_counts_in_each_list_that_a_state_holds() {
-    #[derive(Serialize)]
-    struct Holder<T> {
-        held: T,
-    }
-
+fn another_order_of_a_list_makes_a_node_copy_the_state() {
     fn check<T: Serialize>(hold: fn(Vec<u8>) -> T) {
-        let hashes = |list| field_hashes::of_state(&Holder { held: hold(list) });
-        let agreement = hashes(vec![1, 2]).compare(&hashes(vec![2, 1]));
-        assert_eq!(agreement, Agreement::Different, "{}", std::any::type_name::<T>());
+        let [own, leaders] = [vec![1, 2], vec![2, 1]].map(|list| digest(&hold(list)));
+        let (mut comparison, name) = (Comparison::default(), std::any::type_name::<T>());
+        assert_eq!(comparison.of_digests(own, leaders), Agreement::Unknown, "{name}");
+        assert_eq!(comparison.of_snapshot(own, leaders, leaders), SnapshotVerdict::Reordered);
     }
     check(|list| list);
     check(VecDeque::from);
     check(Vec::into_boxed_slice);
-    check(|list| Some(Box::new(Holder { held: list })));
-    check(|list| (0, Ok::<_, ()>(list)));
+    check(|list| (0, Ok::<_, ()>(Some(Box::new(list)))));
     check(|list| HashMap::from([(0, vec![list])]));
-    check(|list| BTreeMap::from([(list, 1)]));
 }
 
-#[test]
-fn a_list_that_only_one_program_sees_as_held_is_no_difference() {
-    let (list, set) = (|| vec![2_u32, 1], || Listed::<0>([1, 2].into()));
-    let held = field_hashes::of_state(&(list(), list()));
-    assert_eq!(held.compare(&field_hashes::of_state(&(set(), set()))), Agreement::Equal);
-    assert_eq!(held.compare(&field_hashes::of_state(&(list(), set()))), Agreement::Unknown);
-}
+/// A set that is serialized through a list.
+#[derive(Deserialize)]
+struct Listed(HashSet<u32>);
 
-/// A set that is serialized through a list, in one of several ways.
-struct Listed<const WAY: u8>(HashSet<u32>);
-
-impl<const WAY: u8> Serialize for Listed<WAY> {
+impl Serialize for Listed {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let list = Vec::from_iter(self.0.iter().copied());
-        match WAY {
-            0 => list.serialize(to),
-            1 => (list,).serialize(to),
-            2 => BTreeMap::from([(0, list)]).serialize(to),
-            3 => (&Vec::from_iter(self.0.iter()),).serialize(to),
-            4 => Box::new((list,)).serialize(to),
-            5 => {
-                let (rows, mut sequence) = (Vec::from([list]), to.serialize_seq(Some(1))?);
-                rows.iter().try_for_each(|row| sequence.serialize_element(row))?;
-                sequence.end()
-            }
-            _ => {
-                let mut fields = to.serialize_struct("Listed", 1)?;
-                fields.serialize_field("members", &&list)?;
-                fields.end()
-            }
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Listed<4> {
-    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        <(HashSet<u32>,)>::deserialize(from).map(|(set,)| Listed(set))
+        Vec::from_iter(self.0.iter().copied()).serialize(to)
     }
 }
 
 #[test]
-fn the_order_does_not_count_in_a_list_that_serialize_builds() {
-    let state = || {
-        let set = || HashSet::from_iter(0..50);
-        let direct = (Listed::<0>(set()), Listed::<1>(set()), Listed::<2>(set()));
-        (direct, Listed::<3>(set()), Listed::<4>(set()), Listed::<5>(set()), Listed::<6>(set()))
-    };
-    assert_eq!(field_hashes::of_state(&state()), field_hashes::of_state(&state()));
+fn an_order_that_changes_when_the_state_is_loaded_does_not_count() {
+    let [own, leaders, loaded] = [(); 3].map(|()| digest(&Listed(HashSet::from_iter(0..50))));
+    let mut comparison = Comparison::default();
+    assert_eq!(comparison.of_snapshot(own, leaders, loaded), SnapshotVerdict::Equal);
+    assert_eq!(comparison.of_digests(own, leaders), Agreement::Equal);
 }
 
 #[test]
 fn a_program_loads_its_own_state_even_if_its_order_varies() {
-    let state = Listed::<4>(HashSet::from_iter(0..50));
+    let state = Listed(HashSet::from_iter(0..50));
     let (bytes, stored) = (rmp_serde::to_vec(&state).unwrap(), StoredFields::of(&state).unwrap());
-    assert_eq!(codec::read_and_check::<Listed<4>>(&bytes, &stored, false).unwrap().1, None);
+    assert_eq!(
+        codec::read_and_check::<Listed>(&bytes, &stored, MayDrop::default()).unwrap().1,
+        None
+    );
 }
 
 #[test]
@@ -176,5 +222,5 @@ fn a_list_beside_an_equal_set_has_not_become_one() {
 
     let state = vec![Items::List { items: vec![2, 1] }, Items::Set { items: [1, 2].into() }];
     let [stored, own] = [(); 2].map(|()| StoredFields::of(&state).unwrap());
-    assert!(matches!(stored.check(&own, false), LoadVerdict::Kept));
+    assert!(matches!(stored.check(&own, MayDrop::default()), LoadVerdict::Kept));
 }

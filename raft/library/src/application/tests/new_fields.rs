@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use messages::field_hashes::{Agreement, FieldHashes};
+use messages::digests::{Agreement, Digest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::application::codec::{self, Encoding};
-use crate::application::field_hashes;
-use crate::application::losses::Loss;
+use crate::application::losses::{Loss, MayDrop};
+use crate::application::state_digest;
 use crate::application::stored_fields::StoredFields;
 
 trait Data: Clone + Ord + Serialize + DeserializeOwned {}
@@ -114,13 +114,13 @@ positions! {
     deep_in_two_trees: (Tree<T>, Tree<U>) = |a, b| (deep(a), deep(b));
 }
 
-fn hashes(version: u32, state: &impl Serialize) -> FieldHashes {
-    FieldHashes { version, ..field_hashes::of_state(state) }
+fn digest(state: &impl Serialize) -> Digest {
+    state_digest::of(state).digest
 }
 
-fn compare(one: &FieldHashes, other: &FieldHashes) -> Agreement {
-    assert_eq!(one.compare(other), other.compare(one));
-    one.compare(other)
+/// Returns the digest of `state` after a program with the state `T` has loaded it.
+fn loaded<T: Data>(state: &impl Serialize) -> Digest {
+    digest(&codec::read::<T>(&rmp_serde::to_vec_named(state).unwrap()).unwrap())
 }
 
 /// Returns what a program with the state `T` loses of `state`, in both encodings.
@@ -129,7 +129,13 @@ fn load<T: Data>(state: &impl Serialize, is_going_back: bool) -> [Option<Loss>; 
     [Encoding::MessagePack, Encoding::Exact].map(|encoding| {
         let mut bytes = Vec::new();
         encoding.write(state, &mut bytes).unwrap();
-        codec::read_and_check::<T>(&bytes, &codec::read(&stored).unwrap(), is_going_back).unwrap().1
+        codec::read_and_check::<T>(
+            &bytes,
+            &codec::read(&stored).unwrap(),
+            MayDrop { all: is_going_back, named: &[] },
+        )
+        .unwrap()
+        .1
     })
 }
 
@@ -144,28 +150,15 @@ fn check<P: Position, D: Data + Default>(is_empty: bool) {
     let old = |value, limit| P::state(Old::<u32> { value }, Other::<u32> { limit });
     let new =
         |value: u32, limit: u32| P::state(New { value, limit: D::default() }, Other { limit });
-    let (stored, first) = (old(1, 7), hashes(1, &old(1, 7)));
+    let stored = old(1, 7);
 
-    assert_ne!(compare(&first, &hashes(2, &new(1, 7))), Agreement::Different);
-    for version in [1, 2] {
-        if is_empty {
-            assert_eq!(compare(&first, &hashes(version, &new(1, 7))), Agreement::Equal);
-        }
-        for changed in [0, 2] {
-            assert_eq!(compare(&first, &hashes(version, &new(changed, 7))), Agreement::Different);
-            assert_eq!(compare(&first, &hashes(version, &old(1, changed))), Agreement::Different);
-            let [one, other] = [7, changed].map(|limit| hashes(version, &new(1, limit)));
-            assert_eq!(compare(&one, &other), Agreement::Different);
-        }
+    assert_eq!(digest(&stored).compare(digest(&new(1, 7))), Agreement::Unknown);
+    let upgraded = loaded::<P::State<New<D>, Other<u32>>>(&stored);
+    assert_eq!(upgraded, digest(&new(1, 7)));
+    assert_eq!(loaded::<P::State<Old, Other<u32>>>(&new(1, 7)), digest(&stored));
+    for changed in [new(0, 7), new(2, 7), new(1, 0), new(1, 2)] {
+        assert_ne!(upgraded.compare(digest(&changed)), Agreement::Equal);
     }
-    // Without a raised version, only the initial state shows that a value is a default.
-    let [mut before, mut after] = [first.clone(), hashes(1, &new(1, 7))];
-    assert_eq!(compare(&before, &after) == Agreement::Different, !is_empty);
-    before.mark_defaults(&first);
-    after.mark_defaults(&after.clone());
-    assert_ne!(compare(&before, &after), Agreement::Different);
-    // The higher version may not lack a field.
-    assert_eq!(compare(&hashes(2, &stored), &hashes(1, &new(1, 7))) == Agreement::Equal, is_empty);
 
     assert_eq!(load::<P::State<New<D>, Other<u32>>>(&stored, false), [None, None]);
     assert_eq!(load::<P::State<Old, Other<u32>>>(&new(1, 7), true), [None, None]);
@@ -178,44 +171,8 @@ fn check<P: Position, D: Data + Default>(is_empty: bool) {
 }
 
 #[test]
-fn an_empty_new_field_hides_no_change_of_an_order_or_behind_a_key() {
-    let old = |value| Old::<u32> { value };
-    let new = |value| New::<Option<u32>> { value, limit: None };
-    for version in [1, 2] {
-        let lists = [hashes(1, &vec![old(1), old(2)]), hashes(version, &vec![new(2), new(1)])];
-        assert_eq!(compare(&lists[0], &lists[1]), Agreement::Different);
-        let before = hashes(1, &BTreeMap::from([(old(1), 97)]));
-        let after = hashes(version, &BTreeMap::from([(new(1), 85)]));
-        assert_eq!(compare(&before, &after), Agreement::Different);
-    }
-}
-
-#[test]
-fn more_data_in_a_higher_version_is_not_taken_for_a_new_field() {
-    #[track_caller]
-    fn differs<T: Serialize>(less: T, more: T) {
-        assert_eq!(compare(&hashes(1, &less), &hashes(2, &more)), Agreement::Different);
-    }
-    let row = |value| Old::<u32> { value };
-    differs(vec![], vec![0]);
-    differs(vec![row(1)], vec![row(1), row(0)]);
-    differs(deep(vec![1]), deep(vec![1, 2]));
-    differs(BTreeMap::from([(row(1), ())]), [(row(1), ()), (row(2), ())].into());
-    differs(BTreeMap::from([(0, ())]), [(1, ())].into());
-    differs(None, Some((Some(0), 0)));
-    differs((0, vec![1]), (0, vec![1, 1]));
-    differs(External::Edited(()), External::Other(row(1)));
-    differs(vec![Tagged::Edited(row(1))], vec![Tagged::Other(New { value: 1, limit: 2 })]);
-}
-
-#[test]
-fn elements_and_keys_may_not_exchange_the_values_of_a_field() {
+fn elements_may_not_exchange_the_values_of_a_field() {
     let rows = |limits: [u32; 2]| [0, 1].map(|value| New { value, limit: limits[value] });
-    let list = |limits| hashes(1, &Vec::from(rows(limits)));
-    let keys = |limits| hashes(1, &BTreeMap::from(rows(limits).map(|key| (key, ()))));
-    for version in [1, 2] {
-        let [one, other] = [list([0, 1]), keys([0, 1])].map(|it| FieldHashes { version, ..it });
-        assert_eq!(compare(&one, &list([1, 0])), Agreement::Different);
-        assert_eq!(compare(&other, &keys([1, 0])), Agreement::Different);
-    }
+    let list = |limits| digest(&Vec::from(rows(limits)));
+    assert_eq!(list([0, 1]).compare(list([1, 0])), Agreement::Different);
 }

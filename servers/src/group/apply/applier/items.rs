@@ -6,7 +6,7 @@ use messages::{BatchOrigin, Entry, Item, Payload, SessionId, split_origin};
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::apply::sessions::Sessions;
 use crate::group::outcomes::verifier::EntryOutcome;
-use crate::machine::hooks::apply_and_hash;
+use crate::machine::hooks::apply_and_record;
 use crate::machine::typed::ALTERED;
 use crate::machine::{Applied, MAX_PREFETCH, StateMachine};
 
@@ -40,8 +40,8 @@ pub(super) fn apply_item<M: StateMachine>(
         let begin = reply.len();
         match outcome {
             None => machine.apply(at, command, reply),
-            Some(EntryOutcome { replies, unreadable }) => {
-                let result = apply_and_hash(machine, at, command, reply, replies);
+            Some(EntryOutcome { replies, unreadable, .. }) => {
+                let result = apply_and_record(machine, at, command, reply, replies);
                 *unreadable = unreadable.take().or(result.err());
             }
         }

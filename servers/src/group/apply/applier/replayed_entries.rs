@@ -1,13 +1,12 @@
 //! Supplies the applier with entries that were left on disk at startup instead of being loaded.
 //! Must never load an uncommitted entry: a leader may still replace it.
 
-use messages::outcomes::DigestKind;
 use messages::{Entry, LogIndex};
 use states::{DiskReadRange, Log};
 
 use super::Applier;
 use crate::group::outcomes::hash_state;
-use crate::group::outcomes::verifier::VerifierRole;
+use crate::group::outcomes::verifier::{Hashed, VerifierRole};
 use crate::group::requests::pending::Requests;
 use crate::machine::StateMachine;
 use crate::storage::WalError;
@@ -82,7 +81,11 @@ impl<M: StateMachine> Applier<M> {
             let has_more = self.has_more(log.last().index);
             match (self.deployment.take_costly_digest(), self.deployment.verifier_mut()) {
                 (Some((index, steps)), Some(verifier)) => {
-                    verifier.on_digest(index, DigestKind::Costly, hash_state(steps));
+                    verifier.on_hashed(index, Hashed::Own, hash_state(steps));
+                    verifier.begin_deciding(applied);
+                }
+                (None, Some(verifier)) if !has_more && verifier.missed_check().is_some() => {
+                    verifier.ignore_missed_check();
                     verifier.begin_deciding(applied);
                 }
                 _ if has_more => {}

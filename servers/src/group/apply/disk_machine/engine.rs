@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use messages::field_hashes::FieldHashes;
 use messages::{Level, LogTime};
 
 use super::OnDisk;
 use crate::machine::disk::{DiskStateMachine, Note, SyncJob};
+use crate::machine::hooks::Replies;
 use crate::machine::typed::Timer;
 use crate::machine::{Applied, Upgrade};
 use crate::storage::files::{directory, machine};
@@ -67,12 +67,12 @@ pub trait Database: Send {
         reply: &mut Vec<u8>,
     ) -> io::Result<()>;
     fn raise_level(&mut self, level: Level);
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: (Applied, SystemTime),
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut Replies,
     ) -> io::Result<Result<(), String>>;
     fn set_version(&mut self, version: u32);
     fn on_upgrade(&mut self, upgrade: Upgrade) -> io::Result<()>;
@@ -166,14 +166,14 @@ impl<D: DiskStateMachine> Database for Erased<D> {
         self.0.query(query, now, reply)
     }
 
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: (Applied, SystemTime),
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut Replies,
     ) -> io::Result<Result<(), String>> {
-        self.0.apply_and_hash(at, command, reply, outcome)
+        self.0.apply_and_record(at, command, reply, outcome)
     }
 
     fn set_version(&mut self, version: u32) {

@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use messages::field_hashes::FieldHashes;
 use messages::{Level, LogIndex, LogPosition, LogTime};
 
 pub use self::engine::on_disk;
@@ -292,16 +291,16 @@ impl Scheduling for OnDisk {
 }
 
 impl Versioned for OnDisk {
-    fn apply_and_hash(
+    fn apply_and_record(
         &mut self,
         at: Applied,
         command: &[u8],
         reply: &mut Vec<u8>,
-        outcome: &mut FieldHashes,
+        outcome: &mut crate::machine::hooks::Replies,
     ) -> Result<(), String> {
         let at = (at, self.time_of_day(at.time));
         let apply =
-            |database: &mut dyn Database| database.apply_and_hash(at, command, reply, outcome);
+            |database: &mut dyn Database| database.apply_and_record(at, command, reply, outcome);
         self.run("apply a command to", apply).unwrap_or(Ok(()))
     }
 

@@ -27,9 +27,6 @@ impl<M: StateMachine> Server<M> {
     /// Removes an expired request, and fails it if it came from a local client. A peer that
     /// forwarded the request gets no reply, because it has its own timeout.
     pub(in crate::group::server) fn time_out(&mut self, id: RequestId) {
-        if let Some(outcome) = self.deploys.take_held_reply(id) {
-            return self.reply(id, outcome);
-        }
         let request = self.remove_request(id).expect("it waits");
         if let Some((leader, _)) = self.requests.led_by {
             self.leadership.trials.on_timeout(&request, leader, &self.raft, self.now);

@@ -1,9 +1,6 @@
-//! Computes the [`FieldHashes`] of any serializable value. They are stored, so they must never
-//! change for a value. They do not depend on types, so that a field can be widened, wrapped or
-//! flattened.
-//!
-//! They ignore the order of a sequence. That of the lists which a state [holds](super::held_lists)
-//! has hashes of its own, which another program may lack.
+//! Passes each part of a serializable value to a [`Collector`]. The hashes are stored, so they must
+//! never change for a value. They do not depend on types, so that a field can be widened, wrapped or
+//! flattened, nor on the order of a sequence.
 //!
 //! Each value adds once to its own path, and its parts add to longer paths. A collection's own value
 //! is its length. More elements or another variant thus change a hash whose count stays the same,
@@ -12,14 +9,15 @@
 use std::any::type_name;
 use std::ops::Add;
 
-use messages::field_hashes::{FieldHashes, FieldPath, hash_bytes, hash_float, hash_integer};
+use messages::digests::{hash_bytes, hash_float, hash_integer};
 use serde::de::value::Error;
-use serde::ser::{self, Error as _, SerializeMap as _};
+use serde::ser::{self, Error as _};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::digest::is_list;
-use super::held_lists::Held;
-use super::nesting::MAX_DEPTH;
+use super::Collector;
+use crate::application::digest::is_list;
+use crate::application::field_path::FieldPath;
+use crate::application::nesting::MAX_DEPTH;
 
 /// The path component that stands for all elements of a collection or tuple.
 const ELEMENTS: u64 = 1;
@@ -30,66 +28,10 @@ const IS_SOME: u64 = 2;
 const KEYS: u64 = 3;
 /// The path component for the hashes of whole elements or keys.
 const WHOLE: u64 = 4;
-/// The path component for the order of lists.
-const ORDER: u64 = 5;
 /// The value that stands for the content of an `Option`.
 const PRESENT: u64 = 1;
 
 type Hashed = Result<Total, Error>;
-
-/// Receives the hash of each part of a value.
-pub trait Sink {
-    /// Adds a value by its hash, which is zero if the value is empty.
-    fn add(&mut self, place: FieldPath, value: u64);
-
-    /// Adds the hash of an element that has several parts. It shows which of them belong together.
-    fn add_whole(&mut self, _place: FieldPath, _value: u64) {}
-
-    /// Called after a sequence whose type is known to be a list or a set.
-    fn add_order(&mut self, _place: FieldPath, _kind: Sequence, _order: Order) {}
-
-    /// Adds the hash of the order of a list that the value holds.
-    fn add_held_order(&mut self, _place: FieldPath, _value: u64) {}
-
-    /// Called before the value of a struct's field.
-    fn enter(&mut self, _name: &'static str) {}
-
-    fn leave(&mut self) {}
-}
-
-impl Sink for FieldHashes {
-    fn add(&mut self, place: FieldPath, value: u64) {
-        FieldHashes::add(self, place, value);
-    }
-
-    fn add_whole(&mut self, place: FieldPath, value: u64) {
-        FieldHashes::add(self, place, value);
-    }
-}
-
-#[derive(Default)]
-struct StateHashes {
-    values: FieldHashes,
-    orders: FieldHashes,
-}
-
-impl Sink for StateHashes {
-    fn add(&mut self, place: FieldPath, value: u64) {
-        self.values.add(place, value);
-    }
-
-    fn add_whole(&mut self, place: FieldPath, value: u64) {
-        self.values.add(place, value);
-    }
-
-    fn add_held_order(&mut self, place: FieldPath, value: u64) {
-        self.orders.add(place, value);
-    }
-}
-
-impl Sink for () {
-    fn add(&mut self, _: FieldPath, _: u64) {}
-}
 
 /// A kind of sequence. It is known only from the name of a type, so no field's hash depends on it.
 #[derive(Clone, Copy)]
@@ -133,41 +75,21 @@ impl Add for Total {
     }
 }
 
-/// Returns the field hashes of a state, or empty hashes if it cannot be serialized.
-pub fn of_state<T: Serialize>(state: &T) -> FieldHashes {
-    let mut hashes = StateHashes::default();
-    let hashed = Held::with_state::<T, _>(|held| {
-        state.serialize(Hasher { held: Some(held), ..Hasher::new(&mut hashes, FieldPath::ROOT) })
-    });
-    hashes.values.add_optional(&hashes.orders);
-    hashed.map(|_| hashes.values).unwrap_or_default()
-}
-
-/// Adds the hashes of a reply. `place` is the position of its command within the log entry.
-pub fn add_reply(reply: &impl Serialize, place: usize, hashes: &mut FieldHashes) {
-    // Ignore the error: a reply that cannot be serialized fails in the same way on all nodes.
-    drop(hash(reply, FieldPath::ROOT.at(place as u64), hashes));
-}
-
-/// Passes the hashes of all parts of a value to `sink`.
-pub fn hash(value: &impl Serialize, place: FieldPath, sink: &mut dyn Sink) -> Result<(), Error> {
-    value.serialize(Hasher::new(sink, place)).map(drop)
+/// Passes the hashes of all parts of a state to `sink`.
+pub fn hash(state: &impl Serialize, sink: &mut Collector) -> Result<(), Error> {
+    let place = FieldPath::ROOT.counting(1);
+    state.serialize(Hasher { sink, place, depth: 0, is_key: false }).map(drop)
 }
 
 struct Hasher<'a> {
-    sink: &'a mut dyn Sink,
+    sink: &'a mut Collector,
     place: FieldPath,
     depth: usize,
     /// Whether this is part of a map's key. Order counts there, since a hash map cannot be a key.
     is_key: bool,
-    held: Option<Held>,
 }
 
 impl<'a> Hasher<'a> {
-    fn new(sink: &'a mut dyn Sink, place: FieldPath) -> Hasher<'a> {
-        Hasher { sink, place: place.counting(1), depth: 0, is_key: false, held: None }
-    }
-
     fn add(&mut self, place: FieldPath, value: u64) -> Total {
         self.sink.add(place, value);
         let (hash, filled) = if value == 0 { (0, 0) } else { (place.hash(value), 1) };
@@ -188,7 +110,6 @@ impl<'a> Hasher<'a> {
             place,
             depth: self.depth + 1,
             is_key: self.is_key,
-            held: self.held.and_then(|held| held.part(part)),
         })
     }
 
@@ -200,23 +121,7 @@ impl<'a> Hasher<'a> {
             return Ok(total);
         }
         let place = place.field(WHOLE).counting(total.filled);
-        self.sink.add_whole(place, total.hash);
         Ok(Total { hash: if total.hash == 0 { 0 } else { place.hash(total.hash) }, ..total })
-    }
-
-    /// Prepares for a struct or tuple whose type has `name` in its name.
-    fn named(self, name: &str) -> Hasher<'a> {
-        Hasher { held: self.held.and_then(|held| held.named(name)), ..self }
-    }
-
-    /// Prepares for parts that a `Serialize` passes one by one, perhaps from a temporary on the heap.
-    fn built(self) -> Hasher<'a> {
-        Hasher { held: None, ..self }
-    }
-
-    /// Prepares for a collection of type `I`.
-    fn collection<I>(self, shape: Shape) -> Result<Parts<'a>, Error> {
-        Hasher { held: self.held.and_then(Held::collection::<I>), ..self }.parts(shape)
     }
 
     fn parts(self, shape: Shape) -> Result<Parts<'a>, Error> {
@@ -322,27 +227,24 @@ impl<'a> Serializer for Hasher<'a> {
     }
 
     methods! { self -> Result<Parts<'a>, Error>:
-        serialize_seq(_: Option<usize>) = self.built().parts(Shape::Sequence);
-        serialize_tuple(_: usize) = self.named("(").parts(Shape::Tuple);
-        serialize_tuple_struct(name: &str, _: usize) = self.named(name).parts(Shape::Tuple);
+        serialize_seq(_: Option<usize>) = self.parts(Shape::Sequence);
+        serialize_tuple(_: usize) = self.parts(Shape::Tuple);
+        serialize_tuple_struct(_: &str, _: usize) = self.parts(Shape::Tuple);
         serialize_tuple_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant, Shape::Tuple);
-        serialize_map(length: Option<usize>) = self.built().parts(length.map_or(Shape::Fields, |_| Shape::Map));
-        serialize_struct(name: &str, _: usize) = self.named(name).parts(Shape::Fields);
+        serialize_map(length: Option<usize>) = self.parts(length.map_or(Shape::Fields, |_| Shape::Map));
+        serialize_struct(_: &str, _: usize) = self.parts(Shape::Fields);
         serialize_struct_variant(_: &str, _: u32, variant: &str, _: usize) = self.variant(variant, Shape::Fields);
     }
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Hashed {
-        let (mut parts, mut ordered) = (self.collection::<I>(Shape::Sequence)?, FieldPath::ROOT);
+        let (mut parts, mut ordered) = (self.parts(Shape::Sequence)?, FieldPath::ROOT);
         for element in elements {
             ordered = ordered.at(parts.add(&element)?.hash);
         }
         if let Some(kind) = Sequence::of::<I>() {
-            let Hasher { sink, place, held, .. } = &mut parts.hasher;
+            let Hasher { sink, place, .. } = &mut parts.hasher;
             let order = Order { content: place.hash(parts.total.hash), ordered: ordered.hash(0) };
             sink.add_order(*place, kind, order);
-            if held.is_some() && matches!(kind, Sequence::List) && parts.length > 1 {
-                sink.add_held_order(place.field(ORDER).counting(parts.total.filled), order.ordered);
-            }
         }
         parts.finish()
     }
@@ -353,7 +255,8 @@ impl<'a> Serializer for Hasher<'a> {
         V: Serialize,
         I: IntoIterator<Item = (K, V)>,
     {
-        let mut parts = self.collection::<I>(Shape::Map)?;
+        use ser::SerializeMap as _;
+        let mut parts = self.parts(Shape::Map)?;
         entries.into_iter().try_for_each(|(key, value)| parts.serialize_entry(&key, &value))?;
         parts.finish()
     }
@@ -395,8 +298,8 @@ macro_rules! structs {
 
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, part: &T) -> Result<(), Error> {
                 self.key = hash_field_name(name);
-                self.hasher.sink.enter(name);
-                self.add(part).map(|_| self.hasher.sink.leave())
+                self.hasher.sink.names.push(name);
+                self.add(part).map(|_| _ = self.hasher.sink.names.pop())
             }
 
             /// Hashes a skipped field as empty, to distinguish it from a field that the program
@@ -420,12 +323,13 @@ impl ser::SerializeMap for Parts<'_> {
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
         let (place, depth) = (self.hasher.place, self.hasher.depth);
-        let mut hasher = Hasher { sink: self.hasher.sink, place, depth, is_key: true, held: None };
+        let mut hasher = Hasher { sink: self.hasher.sink, place, depth, is_key: true };
         if self.shape == Shape::Map {
             self.key = hasher.member(place.field(KEYS), key)?;
             self.total = self.total + self.key;
         } else {
-            self.key = Hasher { sink: &mut (), ..hasher }.part(FieldPath::ROOT, key)?;
+            let sink = &mut Collector::default();
+            self.key = Hasher { sink, ..hasher }.part(FieldPath::ROOT, key)?;
         }
         Ok(())
     }
