@@ -82,6 +82,11 @@ pub(crate) fn replace_file(data: &Path, name: &str, content: &[u8]) -> io::Resul
     storage::sync_directory(data)
 }
 
+/// Returns the subdirectory into which a directory's files were last moved.
+pub fn newest_quarantine(data: &Path) -> Option<PathBuf> {
+    quarantines(data).max_by_key(|path| path.metadata().and_then(|it| it.modified()).ok())
+}
+
 fn quarantines(data: &Path) -> impl Iterator<Item = PathBuf> {
     let number = |name: &str| name.strip_prefix("aside-")?.parse::<u32>().ok();
     let files = data.read_dir().into_iter().flatten().flatten();

@@ -12,6 +12,7 @@ use super::host_reachability::MAX_SLOW_HOST_WAIT;
 use super::neighbours::{Conflict, Neighbours};
 use super::probe_round::ProbeRound;
 use super::stray_calls::StrayCalls;
+use super::takeover::Rivals;
 use super::{
     Action, Context, InspectedNode, LifecycleStatus, ListedHost, Origin, Phase, Report,
     ServiceState, Warning, bootstrap, quarantine, rebuild,
@@ -46,6 +47,7 @@ pub(super) struct Running {
     /// The members when the node started. The list does not reflect later joins either.
     members_at_start: BTreeSet<NodeId>,
     neighbours: Neighbours,
+    rivals: Rivals,
     /// Whether a round has completed that began after this node started answering others. So of two
     /// clusters that start at the same time, at least one finds the other.
     has_probed: bool,
@@ -84,6 +86,7 @@ impl Running {
             matches!(context.settings.origin, Origin::Bootstrap(_)) && has_hashed_ids(identity);
         let mut unmigrated = identity.members.clone();
         unmigrated.retain(|node, _| migrates && *node != identity.node);
+        context.learn_old_hosts(&found.lineage, round);
         let lifecycle_status = LifecycleStatus {
             service,
             warning: None,
@@ -107,6 +110,7 @@ impl Running {
             has_serving_peer,
             may_be_superseded: round.is_superseded(&found.lineage),
             next_successor_check: context.now,
+            rivals: Rivals::new(),
             unmigrated,
             stray_calls: StrayCalls::new(&context.settings, found, has_serving_peer),
             lifecycle_status,
@@ -146,7 +150,7 @@ impl Running {
         }
         context.ask_for_successor(&own, is_due);
         if is_due || !self.has_probed {
-            context.ask_old_hosts();
+            context.ask_old_hosts(&self.rivals);
         }
         context.add_own_report(own);
     }
@@ -187,6 +191,7 @@ impl Running {
         self.awaits_successor = !has_served && self.must_await_successor(context, own, round);
         let is_starting = self.started.is_some_and(|started| context.now < started + JOIN_GRACE);
         let awaits_old_hosts = context.tell(own, round) && !has_served && is_starting;
+        context.find_rivals(own, round, &mut self.rivals);
         context.update_old_hosts(own, round);
         self.has_probed = !self.awaits_successor && !awaits_old_hosts;
         for report in round.reports() {
@@ -312,6 +317,8 @@ impl Running {
             );
             ("listed-no-member", text)
         });
+        let problem =
+            context.rival_warning(&self.rivals).map(|it| ("other-cluster", it)).or(problem);
         let problem = problem.or_else(|| self.unlisted_warning(context, own).filter(|_| is_member));
         let is_sure = serves && !self.may_be_superseded && !context.expects_successor(own);
         let is_sure = is_sure

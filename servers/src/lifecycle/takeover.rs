@@ -12,6 +12,7 @@ use succession::{
     Claim, Lineage, Move, Plan, Receiver, Request, Stage, Stop, Succession, TakeoverState,
 };
 
+pub(super) use self::exchange::Rivals;
 use super::probe_round::ProbeRound;
 use super::{Action, Context, CreateParameters, Lifecycle, Origin, Phase, Report};
 pub use crate::group::health::report::TakeoverSummary as Summary;

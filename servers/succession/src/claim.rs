@@ -54,6 +54,16 @@ impl Claim {
                     own.cluster.0
                 ));
             }
+            (Some(source), Some(own))
+                if !is_replaced(own.mandate.cluster) && !own.is_of_same_service(source) =>
+            {
+                return Err(format!(
+                    "the source is of another service than the old data, so --supersede would stop \
+                     the source's cluster {:016x}, and not cluster {:016x}, for which the old data \
+                     has stopped. If you want that, restore into empty data directories",
+                    source.cluster.0, own.mandate.cluster.0
+                ));
+            }
             (Some(source), _) => (source, true),
             (None, None) if omits => {
                 return Err(format!(
@@ -66,7 +76,7 @@ impl Claim {
             (None, Some(own)) if !is_replaced(own.mandate.cluster) => {
                 return Err(format!(
                     "the old data is of cluster {:016x}, which has stopped for cluster {:016x}. To \
-                     stop that one in turn, add --supersede. To make a copy, restore into empty \
+                     stop that one in turn, restore its data with --supersede. To make a copy, restore into empty \
                      data directories",
                     own.cluster.0, own.mandate.cluster.0
                 ));

@@ -61,6 +61,8 @@ struct Takeover {
     configured_standby: bool,
     #[serde(default)]
     standby_site: bool,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    old_hosts: BTreeSet<String>,
     abandoned: BTreeSet<Id>,
     #[serde(default, skip_serializing)]
     inherited: Inherited,
@@ -143,6 +145,7 @@ pub fn write(
             closed: summary.is_closed,
             configured_standby: summary.is_configured_standby,
             standby_site: summary.is_at_standby_site,
+            old_hosts: summary.old_hosts.clone(),
             abandoned: ids(&(&lineage.predecessors - &check.roles.superseded)),
             inherited: Inherited::new(),
             sites,
@@ -204,6 +207,7 @@ pub fn of(status: &ClusterStatus) -> Option<Report> {
             is_closed: takeover.closed,
             is_configured_standby: takeover.configured_standby,
             is_at_standby_site: takeover.standby_site,
+            old_hosts: takeover.old_hosts.clone(),
         },
         sites: takeover.sites.clone(),
         members_version: status.members_version.unwrap_or(0),

@@ -14,7 +14,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::Context;
-use config::Config;
+use config::{Config, Member};
 use console::exit::{self, Failure};
 use messages::{ClusterId, Level, MemberRoles, NodeKind};
 use runtime::{Restore, takeover};
@@ -175,6 +175,16 @@ impl PendingRestore {
             Ok(())
         })
     }
+}
+
+/// Returns the data that an unfinished restore has already quarantined. A restore that takes the place
+/// of that one replaces the same data, although the directory looks empty.
+pub fn replaced_data(data: &Path, listed: &[Member]) -> Option<OldData> {
+    let file = File::open(data.join(UNDER_WAY)).ok()?;
+    let old = OldData::read(&takeover::newest_quarantine(data)?, listed)?;
+    let backup = CheckedBackup::read(file, UNDER_WAY, KeyLocation::InFile).ok()?;
+    let staged = Staged::of(&backup.into_store_content(UNDER_WAY).ok()?);
+    staged.claim.predecessors.contains(&old.lineage.cluster).then_some(old)
 }
 
 /// Returns a text that is equal only for members which restore the same state in the same way.

@@ -112,7 +112,8 @@ pub fn find(content: &Content, restoring: &RestoreContext) -> Result<OldCluster,
             (None, Err(why)) => {
                 notes.push(format!(
                     "the old node at {address} does not answer ({why}); the restored cluster stops \
-                     it once they reach each other"
+                     it once they reach each other, if it still runs the source's cluster or a successor. \
+                     Name the hosts of any other successor with --old-members"
                 ));
                 continue;
             }

@@ -1,8 +1,6 @@
 //! Which edits of a state's type a program may make, and which states count as equal.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use library::testing::check_deploy;
@@ -10,7 +8,7 @@ use library::{Application, At, Builder, MemoryMachine, Node};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::cluster::{Site, assert_contains, leader, read, write};
+use crate::cluster::{Site, assert_contains, leader, read, wait_until, write};
 
 trait Data: Clone + Default + Serialize + DeserializeOwned + Send + 'static {}
 impl<T: Clone + Default + Serialize + DeserializeOwned + Send + 'static> Data for T {}
@@ -20,9 +18,6 @@ impl<T: Clone + Default + Serialize + DeserializeOwned + Send + 'static> Data fo
 #[serde(transparent, bound = "T: Data")]
 struct Program<T, const VERSION: u32> {
     state: T,
-    /// How many snapshots the node has loaded.
-    #[serde(skip)]
-    loads: Arc<AtomicUsize>,
 }
 
 impl<T: Data, const VERSION: u32> Application for Program<T, VERSION> {
@@ -41,10 +36,6 @@ impl<T: Data, const VERSION: u32> MemoryMachine for Program<T, VERSION> {
 
     fn query(&self, (): ()) -> T {
         self.state.clone()
-    }
-
-    fn on_restored(&mut self, initial: &Self) {
-        initial.loads.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -129,7 +120,7 @@ struct Six<T> {
     f: T,
 }
 
-/// A value with more paths of field names than a digest keeps apart.
+/// A value with thousands of paths of field names.
 type Wide = Six<Box<Six<Box<Six<Six<Six<u8>>>>>>>;
 
 /// Stores a state, stops cleanly, and returns whether a program with the state `U` loads it.
@@ -152,11 +143,13 @@ async fn differs<T: Data, U: Data>(state: T) -> bool {
     read(&nodes[follower]).await;
     nodes[follower].shutdown().await.unwrap();
     write(&nodes[leader], state).await;
-    let loads = Arc::<AtomicUsize>::default();
-    let counted = Arc::clone(&loads);
-    let initial = move || Program::<U, 2> { state: U::default(), loads: Arc::clone(&counted) };
-    read(&site.start(follower, Node::builder("program", initial)).await).await;
-    loads.load(Ordering::Relaxed) > 1
+    let node = site.start(follower, program::<U, 2>()).await;
+    read(&node).await;
+    // The warning of a repair, which had to come before the read, is published with the next status.
+    let applied = node.status().unwrap().applied_index;
+    write(&nodes[leader], T::default()).await;
+    let later = async || node.status().filter(|status| status.applied_index > applied);
+    wait_until("a later status", later).await.troubles.iter().any(|it| it.kind == "result-differed")
 }
 
 #[tokio::test]
@@ -191,8 +184,9 @@ async fn a_deep_state_may_gain_a_field_but_not_lose_one() {
     type Four<T> = Old<Old<Old<Old<T>>>>;
     type Deep<T> = Four<Four<Four<Four<T>>>>;
     load::<_, Deep<Both<u32, Mode>>>(Deep::<Old<u32>>::default()).await.unwrap();
-    let renamed = load::<_, Deep<New<u32>>>(Deep::<Old<Mode>>::default()).await;
-    assert_contains(renamed.unwrap_err(), "lacks");
+    let mut state = Deep::<Old<Mode>>::default();
+    state.old.old.old.old.old.old.old.old.old.old.old.old.old.old.old.old.old = Mode::Closed;
+    assert_contains(load::<_, Deep<New<u32>>>(state).await.unwrap_err(), "no place");
 }
 
 #[tokio::test]
@@ -209,8 +203,8 @@ async fn a_field_of_any_type_may_be_deleted_once_it_holds_its_default() {
     assert!(results.iter().all(Result::is_ok), "{results:?}");
     assert_contains(delete(Mode::Closed).await.unwrap_err(), "no place");
     assert_contains(delete(BTreeMap::from([(0, 0)])).await.unwrap_err(), "no place");
-    // With a new field in its place, this is a rename that would change the value.
-    assert_contains(load::<_, New<u32>>(Old { old: Mode::Open }).await.unwrap_err(), "lacks");
+    // Another field may be added in the same release, or before the next snapshot.
+    load::<_, New<u32>>(Old { old: Mode::Open }).await.unwrap();
 }
 
 #[tokio::test]

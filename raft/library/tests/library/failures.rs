@@ -111,7 +111,10 @@ async fn a_start_that_fails_names_the_cause_and_erases_nothing() {
     let node = rig.start(0).await.unwrap();
     node.propose("d".into()).await.unwrap();
     rig.faults.set(&["read error"]); // the last snapshot fails, so the command stays in the log
-    node.shutdown().await.unwrap();
+    assert_contains(
+        node.shutdown().await.unwrap_err(),
+        "snapshot has failed: planted in read error",
+    );
     for (places, cause) in [
         (&["restore"][..], "planted in restore"),
         (&["restore", "drop"], "planted in"),

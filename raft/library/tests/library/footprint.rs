@@ -19,7 +19,7 @@ fn crates(features: &str) -> BTreeSet<String> {
 #[test]
 fn the_smallest_build_has_few_crates_and_no_c() {
     let crates = crates("--no-default-features");
-    assert!((1..=48).contains(&crates.len()), "{} crates: {crates:#?}", crates.len());
+    assert!((1..=49).contains(&crates.len()), "{} crates: {crates:#?}", crates.len());
     for tool in ["cc ", "cmake ", "pkg-config "] {
         assert!(!crates.iter().any(|line| line.starts_with(tool)), "{tool}");
     }

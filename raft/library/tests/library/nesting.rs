@@ -136,7 +136,7 @@ async fn such_a_state_is_recovered_by_a_program_that_leaves_the_value_out() {
     let (old, site) = (Site::new(1), Site::new(1));
     let node = old.start_all(|_| saved(99)).await.remove(0);
     node.propose(Filter::of_depth(500)).await.map(drop).unwrap_err();
-    node.shutdown().await.unwrap();
+    assert_contains(node.shutdown().await.unwrap_err(), "its last snapshot has failed");
     let recover =
         async { site.place(0, saved(99).recover(old.data(0))).start().await?.ready().await };
     let why = with_timeout(recover).await.unwrap_err().to_string();

@@ -14,7 +14,7 @@ use backup::restore::data_directory::{OldData, is_data_directory};
 use backup::restore::destination::Staged;
 use backup::restore::source::{self, DataSource, select, users_of};
 use backup::restore::state::State;
-use backup::restore::{destination, drill, once, staging};
+use backup::restore::{destination, drill, once, pending, staging};
 use backup::selection::until::Until;
 use client::login;
 use config::create::Protection;
@@ -110,14 +110,17 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         .map_err(|why| with_unchanged_note(Failure::new(exit::FAILED, why)))?;
     let listed = BTreeSet::from_iter(node.members.iter().map(|member| member.client.clone()));
     let mut done = format!("{done}\n{}", node.describe_voters(&content.meta));
-    let old_data = OldData::read(&data, &node.members);
+    let old_data = OldData::read(&data, &node.members)
+        .or_else(|| pending::replaced_data(&data, &node.members));
     let old = old_cluster::find(&content, &options, listed.iter().cloned(), old_data.as_ref())?;
     let claim = OldData::claim(old_data.as_ref(), old.as_ref().map(|old| &old.lineage))
         .map_err(|why| with_unchanged_note(Failure::new(exit::FAILED, text::plain(&why))))?;
     let replaced = BTreeSet::from_iter(old_data.map(|old| old.lineage.cluster));
     let source = (content.cluster, claim.predecessors.contains(&content.cluster));
     let proviso = match claim.epoch == 0 && listed.len() != 1 {
-        true => "unless another host restores over its old data, ",
+        true => {
+            "all hosts must agree on --supersede; unless another one restores over its old data, "
+        }
         false => "",
     };
     done += &format!("\n{proviso}{}", takeover::describe_effect(&replaced, source, old.is_some()));

@@ -33,8 +33,8 @@ pub struct RecordExchange {
     stalled: Option<(LogIndex, Time)>,
     /// Records have left a gap after this node's own, or it has a check to confirm.
     is_request_due: bool,
-    /// The last check that this node has confirmed to the leader.
-    confirmed_check: LogIndex,
+    /// The last entry after which this node has confirmed the leader's state to it.
+    confirmed: LogIndex,
     /// The check in which this node waits for the leader's digest, and since when.
     awaited_check: Option<(LogIndex, Time)>,
     /// The last deep check in which this node differed from its leader.
@@ -235,9 +235,13 @@ impl Deploys {
                 (Vec::from_iter(voters.filter(|it| !exchange.has_answered(*it))), applied, false)
             }
             Some(leader) if leader != replica.id => {
-                let check = verifier.records.last_check();
-                if check < first_unchecked && check > exchange.confirmed_check {
-                    (exchange.confirmed_check, exchange.next_request) = (check, view.now);
+                // A leader that stops later needs to know what a stopping node has compared.
+                let awaited = match verifier.stop_after {
+                    Some(_) => verifier.agreed_at(),
+                    None => verifier.records.last_check(),
+                };
+                if awaited < first_unchecked && awaited > exchange.confirmed {
+                    (exchange.confirmed, exchange.next_request) = (awaited, view.now);
                     exchange.is_request_due = true;
                 }
                 let timeout = replica.config.election;

@@ -72,7 +72,9 @@ impl Deploys {
             let (replica, program) = (view.replica(), view.settings.program());
             let snapshot = replica.snapshot().cloned();
             let first = snapshot.as_ref().map_or(LogIndex(0), |meta| meta.position.index);
-            if (first..=applier.applied()).contains(&claim.index) {
+            // An earlier digest may be another program's, and says nothing about this node's memory.
+            let own = applier.deployment.verifier().map_or(first, |it| it.decides_after.next());
+            if (first.max(own)..=applier.applied()).contains(&claim.index) {
                 let task = SelfCheckTask { program, snapshot, log: replica.log().clone(), claim };
                 outbox.tasks.push(BackgroundTask::SelfCheck(Box::new(task)));
                 self.repairs.is_checking = true;

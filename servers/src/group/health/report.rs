@@ -76,6 +76,8 @@ pub struct TakeoverSummary {
     pub is_configured_standby: bool,
     /// The node's settings put it at the standbys' site, even if a takeover has made it a voter.
     pub is_at_standby_site: bool,
+    /// The addresses at which nodes of replaced clusters may return.
+    pub old_hosts: BTreeSet<String>,
 }
 
 /// What a node has received from another one.
@@ -145,6 +147,7 @@ impl Report {
             sites: check.roles.sites.clone(),
             takeover: TakeoverSummary {
                 is_tentative: !takeover_state.has_entries(cluster, status.last.index),
+                old_hosts: takeover_state.old_hosts.clone(),
                 ..TakeoverSummary::default()
             },
             members_version: membership.version,

@@ -23,7 +23,7 @@ use messages::outcomes::{DigestKind, OutcomeRecord};
 pub use self::states::Hashed;
 use self::states::{Doubt, OwnDigest};
 use super::Program;
-use super::comparison::Comparison;
+use super::comparison::{Comparison, SnapshotVerdict};
 use super::records::Records;
 use crate::machine::hooks::Replies;
 use crate::os::log::warn;
@@ -106,6 +106,8 @@ pub struct Verifier {
     first_decided_by_leader: Option<LogIndex>,
     /// The same for the present leader, which has no snapshots of earlier checks.
     first_decided_in_term: Option<LogIndex>,
+    /// The last entry that was decided when this node last began to decide.
+    pub decides_after: LogIndex,
     /// The last entry that this node has applied without verification. A leader's state must
     /// confirm it.
     unconfirmed: Option<LogIndex>,
@@ -162,6 +164,7 @@ impl Verifier {
             loaded_at: applied,
             first_decided_by_leader: None,
             first_decided_in_term: None,
+            decides_after: applied,
             unconfirmed: None,
             is_on_probation: false,
             difference: None,
@@ -211,6 +214,7 @@ impl Verifier {
             (self.part, self.unconfirmed, self.difference) = (VerifierRole::Decides, None, None);
             (self.digest_differs, self.doubt, self.first_unchecked) = (false, None, None);
             self.first_decided_by_leader.get_or_insert(applied);
+            self.decides_after = applied;
         }
     }
 

@@ -114,6 +114,7 @@ impl<M: StateMachine> Server<M> {
         let (applier, snapshots) = (&mut self.applier, &mut self.snapshots);
         let step = self.deploys.advance_stop(view, self.checks.own(), applier, snapshots, is_busy);
         if step != StopStep::Save {
+            self.finish_deploys();
             publish_outcomes(view!(self), &mut self.applier, &mut self.outbox);
             return step == StopStep::Exit;
         }

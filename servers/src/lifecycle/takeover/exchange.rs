@@ -2,15 +2,21 @@
 //! its own members, and so would never find a successor at new addresses. The successor therefore
 //! keeps calling the *old hosts*, and tells them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Level, Mandate};
+use messages::{ClusterId, Level, Mandate};
+use states::{Micros, Time};
 use succession::{Lineage, Request, TakeoverState};
 
 use super::{SUSPICIOUS_SILENCE, addresses};
 use crate::lifecycle::probe_round::ProbeRound;
 use crate::lifecycle::{Action, Context, HostAnswer, Notices, Report};
-use crate::os::log::Level::Warn;
+
+/// Time within which an old host stops once it was told of its successor.
+const TIME_TO_STOP: Micros = Micros(8_000_000);
+
+/// The old hosts that serve another cluster, with its id and the time when that was first seen.
+pub(in crate::lifecycle) type Rivals = BTreeMap<String, (ClusterId, Time)>;
 
 impl Context {
     /// Returns whether this node must look for a successor before it serves, since a standby may
@@ -39,9 +45,11 @@ impl Context {
     }
 
     /// Adds the old hosts to the round. Without credentials, a stranger could answer there.
-    pub(in crate::lifecycle) fn ask_old_hosts(&mut self) {
+    pub(in crate::lifecycle) fn ask_old_hosts(&mut self, rivals: &Rivals) {
         if self.settings.has_credentials() {
-            for address in self.settings.takeover_state.old_hosts.clone() {
+            let mut addresses = self.settings.takeover_state.old_hosts.clone();
+            addresses.extend(rivals.keys().cloned());
+            for address in addresses {
                 self.ask(address);
             }
         }
@@ -98,20 +106,28 @@ impl Context {
         is_any_serving && self.settings.has_credentials()
     }
 
+    /// Adds the old hosts that other nodes of this service know, so that they outlast any disk and
+    /// any move.
+    pub(in crate::lifecycle) fn learn_old_hosts(&mut self, own: &Lineage, round: &ProbeRound) {
+        let is_related = |its: &&Report| {
+            self.settings.has_credentials()
+                && (its.cluster == own.cluster || its.lineage.is_of_same_service(own))
+        };
+        let mut state = self.settings.takeover_state.clone();
+        for (_, its) in round.reports_by_address().filter(|(_, its)| is_related(its)) {
+            state.old_hosts.extend(its.takeover.old_hosts.iter().cloned());
+        }
+        self.set_takeover_state(state);
+    }
+
     /// Forgets the old hosts that no longer have a directory of this service, and adds the members
     /// that the others name.
     pub(in crate::lifecycle) fn update_old_hosts(&mut self, own: &Report, round: &ProbeRound) {
+        self.learn_old_hosts(&own.lineage, round);
         let mut old_hosts = BTreeSet::new();
         for address in &self.settings.takeover_state.old_hosts {
             match round.answer(address) {
-                Some(HostAnswer::Report(its)) if !its.lineage.is_of_same_service(&own.lineage) => {
-                    let text = format!(
-                        "the host at {address} runs cluster {:016x}, which is not known to have a \
-                         common history with this one, and so does not stop for it",
-                        its.cluster.0
-                    );
-                    self.actions.push(Action::Log(Warn, text));
-                }
+                Some(HostAnswer::Report(its)) if !its.lineage.is_of_same_service(&own.lineage) => {}
                 Some(HostAnswer::Empty(_)) => {}
                 Some(HostAnswer::Report(its)) if its.lineage.successor().is_none() => {
                     old_hosts.extend(addresses(its).into_iter().chain([address.clone()]));
@@ -122,6 +138,38 @@ impl Context {
         old_hosts.retain(|address| own.members.iter().all(|member| member.client != *address));
         let state = self.settings.takeover_state.clone();
         self.set_takeover_state(TakeoverState { old_hosts, ..state });
+    }
+
+    /// Notes which old hosts serve another cluster although this one was to replace it, and since when.
+    pub(in crate::lifecycle) fn find_rivals(
+        &self,
+        own: &Report,
+        round: &ProbeRound,
+        rivals: &mut Rivals,
+    ) {
+        let old_hosts = &self.settings.takeover_state.old_hosts;
+        for address in BTreeSet::from_iter(old_hosts.iter().chain(rivals.keys()).cloned()) {
+            match round.answer(&address) {
+                None => {}
+                Some(HostAnswer::Report(its))
+                    if its.cluster != own.cluster && !its.takeover.is_closed =>
+                {
+                    rivals.entry(address).or_insert((its.cluster, self.now));
+                }
+                Some(_) => drop(rivals.remove(&address)),
+            }
+        }
+    }
+
+    /// Returns the warning about an old host that has had the time to stop, and has not.
+    pub(in crate::lifecycle) fn rival_warning(&self, rivals: &Rivals) -> Option<String> {
+        let (address, (cluster, _)) =
+            rivals.iter().find(|(_, it)| self.now >= it.1 + TIME_TO_STOP)?;
+        Some(format!(
+            "the old host {address} serves cluster {:016x}, which does not stop for this one. Shut it \
+             down, or if it has nothing to do with this service, restart this node",
+            cluster.0
+        ))
     }
 
     /// Returns what this node must be able to prove to hosts that no longer accept its credentials.

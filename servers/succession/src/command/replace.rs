@@ -214,6 +214,23 @@ impl<'a> View<'a> {
         Ok(hosts)
     }
 
+    /// Returns the participants that the first node's list lacks, if no list connects them with those
+    /// that it has. Only a leftover directory has then led to them, which may be production's.
+    fn strangers(self, hosts: &[&Host]) -> BTreeSet<String> {
+        let first = self.all().find(|host| host.name() == self.command.at);
+        let is_listed = |host: &&Host| {
+            first.is_none_or(|it| it.name() == host.name() || it.listed.contains(host.name()))
+        };
+        let (listed, others): (Vec<&Host>, Vec<&Host>) = hosts.iter().copied().partition(is_listed);
+        let knows = |one: &Host, other: &Host| one.listed.contains(other.name());
+        let is_connected = |it: &&Host| listed.iter().any(|own| knows(own, it) || knows(it, own));
+        let has_list = first.is_some_and(|it| !it.listed.is_empty());
+        match self.command.goal != Goal::Recover && has_list && !others.iter().any(is_connected) {
+            true => others.iter().map(|host| host.name().to_owned()).collect(),
+            false => BTreeSet::new(),
+        }
+    }
+
     /// Refuses participants that cannot take the state, or whose clocks would expire it.
     fn check_uploads(
         self,
@@ -263,10 +280,11 @@ impl<'a> View<'a> {
         };
         let others = hosts.iter().copied().filter(|host| !host.is_empty);
         let directories = newest.into_iter().chain(others).map(|it| self.informed(&it.lineage));
+        let strangers = self.strangers(hosts);
         let claim = Claim::of_restore(RestoreFacts {
             directories: &Vec::from_iter(directories),
-            omitted: &self.command.without,
-            names_omitted: true,
+            omitted: &(&self.command.without | &strangers),
+            names_omitted: strangers.is_empty(),
             superseded: source.superseded.as_ref(),
             clock: self.forced_epoch(self.command.planned.unwrap_or_default()),
         })?;

@@ -148,3 +148,73 @@ fn the_backup_of_an_abandoned_cluster_revives_no_user_that_was_deleted_since() {
     failed(&site.run(0, &["restore", "abandoned"]), 1, "has changes to the users");
     site.ok(0, "restore abandoned --with-users");
 }
+
+#[test]
+#[ignore = "slow"]
+fn the_directory_of_a_removed_node_leads_no_restore_to_its_former_cluster() {
+    let site = Site::new();
+    let ([_a, _b, c], _) = site.bootstrap();
+    site.ok(0, "backup monday.raft");
+    drop(c);
+    site.awaits(0, &["member", "remove", "c", "--yes"], |_| true);
+    let _leftover = site.start_alone(2);
+    await_some("the refusal", || {
+        let output = site.run_alone(2, "restore monday.raft --cluster --yes");
+        assert!(!output.status.success());
+        let said = String::from_utf8(output.stderr).ok()?;
+        said.contains("has members that cluster.members lacks").then_some(())
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_that_is_begun_again_still_replaces_the_old_data() {
+    let site = Site::new();
+    let (nodes, cluster) = site.bootstrap();
+    site.ok(0, "backup monday.raft");
+    drop(nodes);
+    for _ in 0..2 {
+        let said = site.ok(0, "restore monday.raft");
+        assert!(said.contains(&format!("cluster {cluster} will stop")), "{said}");
+        let _waiting = site.start(0, &[]);
+        let has_begun = || !site.data(0).join("restore-pending").exists();
+        await_some("the old data is quarantined", || has_begun().then_some(()));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_first_host_stops_although_it_was_off_during_two_moves() {
+    let site = Site::new();
+    let first = site.start_alone(0);
+    await_some("a write", || site.run_alone(0, "cli set kept yes").status.success().then_some(()));
+    done(&site.run_alone(0, "backup 1"));
+    drop(first);
+    let move_to = |node: usize| {
+        done(&site.run_alone(node, &format!("restore {node} --supersede")));
+        let process = site.start_alone(node);
+        site.await_key(node);
+        process
+    };
+    let mut second = move_to(1);
+    done(&site.run_alone(1, "backup 2"));
+    let _third = move_to(2);
+    logs(&mut second, "has superseded this one");
+    drop(second);
+    logs(&mut site.start_alone(0), "has superseded this one");
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_old_host_that_does_not_stop_causes_a_warning() {
+    let site = Site::new();
+    let first = site.start_alone(0);
+    await_some("a write", || site.run_alone(0, "cli set kept yes").status.success().then_some(()));
+    done(&site.run_alone(0, "backup monday.raft"));
+    drop(first);
+    site.empty(0);
+    done(&site.run_alone(0, "restore monday.raft"));
+    done(&site.run_alone(1, "restore monday.raft --supersede"));
+    let (mut successor, _copy) = (site.start_alone(1), site.start_alone(0));
+    logs(&mut successor, "which does not stop for this one");
+}

@@ -5,8 +5,7 @@ use messages::LogIndex;
 use messages::digests::{Agreement, Digest, StateSummary};
 use messages::outcomes::{DigestKind, OutcomeRecord};
 
-use super::{DifferenceKind, Verifier, VerifierRole};
-use crate::group::outcomes::comparison::SnapshotVerdict;
+use super::{DifferenceKind, SnapshotVerdict, Verifier, VerifierRole};
 
 /// The state that a background task hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

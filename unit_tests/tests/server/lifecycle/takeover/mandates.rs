@@ -15,6 +15,7 @@ const CLOCK: u64 = 1 << 50;
 fn only_a_flag_replaces_absent_hosts_and_unclear_restores_are_refused() {
     let [production, other] = [1, 2].map(|id| chosen(ClusterId(10 * id), ClusterId(id), 3));
     let stopped = Lineage { cluster: ClusterId(9), ..production.clone() };
+    let stopped_copy = Lineage { cluster: ClusterId(8), ..other.clone() };
     let (own, first) = (Some(&production), Some(&Lineage::first(ClusterId(1))));
     // The directory, the flag or fact about an absent member, the source of `--supersede`.
     for (directory, absent, superseded, expected) in [
@@ -29,6 +30,7 @@ fn only_a_flag_replaces_absent_hosts_and_unclear_restores_are_refused() {
         (None, "--without", None, Err("all nodes are empty")),
         (own, "unlisted", None, Err("has members that cluster.members lacks")),
         (Some(&stopped), "", None, Err("has stopped for cluster")),
+        (Some(&stopped_copy), "", first, Err("is of another service")),
         (Some(&other), "unlisted", first, Err("would not stop the members")),
     ] {
         let claim = Claim::of_restore(RestoreFacts {
