@@ -16,7 +16,7 @@ struct Gated {
     other: Talk,
     /// Without a client, the proxy would return to the leader at any moment.
     _idle: Talk,
-    _cluster: Cluster,
+    cluster: Cluster,
 }
 
 impl Gated {
@@ -28,7 +28,7 @@ impl Gated {
         let other = Talk::over(std::net::TcpStream::connect(cluster.address(1)).unwrap());
         let mut idle = proxy.connect();
         assert_eq!(idle.ask("ping"), "+PONG");
-        Gated { proxy, gates, other, _idle: idle, _cluster: cluster }
+        Gated { proxy, gates, other, _idle: idle, cluster }
     }
 
     /// Returns the gate that connections go through, once there is another one to move to.
@@ -284,4 +284,16 @@ fn a_write_waits_until_the_proxy_has_the_replies_before_it() {
     gated.gates[current].cut();
     let replies = talk.replies(requests);
     assert!(replies.starts_with(":1; ") && replies.ends_with("; :2"), "{replies}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_is_followed_to_another_address_once_its_seed_stays_silent() {
+    let gated = Gated::start();
+    gated.current();
+    gated.gates[0].set(Fault::HoldsRequests);
+    gated.gates[0].cut();
+    let ready = format!("raft_proxy_node_ready{{address=\"{}\"}} 1", gated.cluster.address(1));
+    let is_ready = || super::get(gated.proxy.http(), "/metrics").1.contains(&ready);
+    await_some("its own address", || is_ready().then_some(()));
 }

@@ -26,6 +26,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Maximum length of a node's refusal, in bytes.
 const MAX_REFUSAL_BYTES: u64 = 1 << 10;
+/// Time without an answer after which a seed's node may have moved to the address that the others name.
+const SEED_PATIENCE: Duration = Duration::from_secs(3);
 
 /// What the proxy knows of the node at one address.
 struct Node {
@@ -208,7 +210,9 @@ impl Nodes {
         let is_ours = |it: &&Pulse| state.cluster.is_none_or(|cluster| cluster == it.cluster);
         let trusted = state.nodes.values().filter(|node| node.is_trusted);
         let pulses = Vec::from_iter(trusted.filter_map(Node::pulse).filter(is_ours));
-        let is_seed = |id| state.nodes.values().any(|node| node.is_seed && node.id == Some(id));
+        let is_gone = |it: &Node| it.state.is_err() && it.changed_at.elapsed() >= SEED_PATIENCE;
+        let seeds = || state.nodes.values().filter(|node| node.is_seed && !is_gone(node));
+        let is_seed = |id| seeds().any(|node| node.id == Some(id));
         let members = pulses.iter().flat_map(|it| &it.members).filter(|(id, _)| !is_seed(*id));
         let wanted = Vec::from_iter(members.map(|(_, address)| Rc::<str>::from(&address[..])));
         if pulses.iter().any(|it| it.is_ready) {

@@ -57,8 +57,8 @@ pub enum ProposeError {
     /// version or a session's sequence number is out of range. Nothing was applied, and retrying
     /// does not help.
     Invalid(String),
-    /// The command was applied, but its reply could not be serialized or deserialized, or was
-    /// produced by another version of the application and lacks a field. Contains the reason.
+    /// The command was applied, but its reply could not be serialized or deserialized. Contains the
+    /// reason.
     UnreadableReply(String),
     /// The session has expired or was closed, and this call applied nothing. Open a new session.
     SessionEnded,

@@ -219,7 +219,8 @@ def test_a_state_that_cannot_be_stored_is_still_compared(
 ) -> None:
     node = site.start(bank(keep, 1))
     node.call.pay()
-    node.stop()
+    with pytest.raises(raft.Error, match="its last snapshot has failed"):
+        node.stop()
     changed = [bank(keep, 5), bank(lambda _: None, 5), bank(lambda _: keep(5), 1)]
     for cls in changed[: 2 + is_compared]:
         with pytest.raises(AssertionError, match="another state"):
@@ -232,7 +233,8 @@ def test_a_deploy_may_make_a_state_storable(site: Site) -> None:
     row = dataclasses.make_dataclass("RegisteredLate", ["amount"])
     node = site.start(bank(lambda amount: collections.defaultdict(int, ada=row(amount)), 1))
     node.call.pay()
-    node.stop()
+    with pytest.raises(raft.Error, match="its last snapshot has failed"):
+        node.stop()
     raft.register(row)
     node = site.start(bank(lambda amount: {"ada": row(amount)}, 1))
     node.ready(TIMEOUT)
@@ -293,13 +295,19 @@ def test_a_state_also_loses_a_field_that_was_emptied(kind: str) -> None:
         snapshot = _snapshots.encode({"row": changing(kind, b=5)(a=1, b=value)}, True)
         changing(kind, **new)
         attributes: dict[str, Any] = {}
-        _snapshots.restore(attributes, {}, snapshot, None, False)
+        _snapshots.restore(attributes, {}, snapshot, None, False, ())
         return attributes["row"].a
 
-    assert restore(5) == restore(0) == 1
-    for value, new in (6, {}), (0, {"c": True}):
-        with pytest.raises(TypeError, match="has no field b"):
-            restore(value, **new)
+    assert restore(5) == restore(0) == restore(0, c=True) == 1
+    with pytest.raises(TypeError, match="has no field b"):
+        restore(6)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_value_loses_a_field_that_its_class_names(kind: str) -> None:
+    encoded = stored(changing(kind, b=5)(a=1, b=6))
+    changing(kind).REMOVED_FIELDS = ("b",)
+    assert _native.decode(encoded).a == 1
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -371,20 +379,20 @@ def private_attributes(is_new: bool) -> object:
 def test_an_added_field_is_no_difference_wherever_it_is(
     site: Site, make: Callable[[bool], object]
 ) -> None:
-    def release(version: int, fee: int) -> Any:
+    def release(version: int) -> Any:
         value = make(version == 2)
 
-        def pay(self: Any) -> None:
-            self.kept, self.fees = value, {fee}
+        def pay(self: Any) -> object:
+            self.kept, self.fees = value, {1}
+            return value
 
         return type("Bank", (raft.Replicated,), {"pay": raft.command(pay)}, version=version)
 
     # The set prevents the snapshot at the stop, so the next release replays the command.
-    with site.start(release(1, 1)) as node:
+    with pytest.raises(raft.Error, match="snapshot has failed"), site.start(release(1)) as node:
         node.call.pay()
-    for fee, verdict in (1, "cannot be written as a snapshot"), (5, "another state"):
-        with pytest.raises(AssertionError, match=verdict):
-            check_deploy(release(2, fee), site.options(0)["data"])
+    with pytest.raises(AssertionError, match="cannot be written as a snapshot"):
+        check_deploy(release(2), site.options(0)["data"])
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -123,7 +123,8 @@ def test_an_unsupported_state_is_named_and_the_log_is_kept(
     with pytest.raises(raft.Error, match=r"self\.by_name\['seen'\]: a set's order"):
         node.snapshot()
     assert "self.by_name['seen']" in until(lambda: status(node).warnings.get("snapshot-failed"))
-    node.stop()
+    with pytest.raises(raft.Error, match="its last snapshot has failed"):
+        node.stop()
     node = site.start(Store)
     node.call.keep_set(False)
     node.snapshot()

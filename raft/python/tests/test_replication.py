@@ -121,6 +121,7 @@ def test_an_unknown_outcome_is_resolved_when_the_majority_returns(site: Site) ->
     other.popen.send_signal(signal.SIGCONT)
     assert unknown.value.call.result(TIMEOUT) == 2
     assert leader.call.get() == 2
+    leader.stop()  # while the other node can still confirm its state
 
 
 def test_a_node_without_a_majority_says_so_and_serves_only_stale_queries(site: Site) -> None:

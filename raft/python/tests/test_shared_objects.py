@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from harness import Site
+from harness import TIMEOUT, Site, leader_first, status, until
 
 import raft_library as raft
 from raft_library.testing import check_deploy
@@ -33,7 +33,8 @@ def release(version: int, make: Make, **further: object) -> Any:
 
 
 def check(site: Site, old: Make, same: list[Make], other: list[Make], version: int = 2) -> None:
-    with site.start(release(1, old, fee=1)) as node:
+    first = site.start(release(1, old, fee=1))
+    with pytest.raises(raft.Error, match="snapshot has failed"), first as node:
         node.call.fill()
     # Another reply is reported only along with another state.
     fee, verdicts = 1, ["cannot be written as a snapshot", "another state"]
@@ -71,54 +72,47 @@ def test_the_target_of_a_reference_is_compared(site: Site, kind: str, depth: int
 def test_the_order_of_fields_that_share_an_object_is_no_difference(
     site: Site, depth: int, version: int
 ) -> None:
-    def tickets(step: int, name: str = "ada", owner: int = 0) -> Make:
+    def tickets(step: int) -> Make:
         def make() -> dict[str, Any]:
             user, team = record("User", "name", "team"), record("Team", *["lead", "tags"][::step])
             ticket = record("Issue", *["author", "owner", "labels", "groups"][::step])
             labels = ["urgent"]
-            users = [user(name, team(lead=None, tags=labels)), user("bob", None)]
+            users = [user("ada", team(lead=None, tags=labels)), user("bob", None)]
             users[0].team.lead = users[0]
             groups = [labels]
-            one = ticket(author=users[0], owner=users[owner], labels=labels, groups=[groups] * 2)
+            one = ticket(author=users[0], owner=users[0], labels=labels, groups=[groups] * 2)
             return dict([("ticket", below(depth, one)), ("users", users)][::step])
 
         return make
 
-    check(site, tickets(1), [tickets(-1)], [tickets(-1, "eve"), tickets(-1, owner=1)], version)
+    check(site, tickets(1), [tickets(-1)], [], version)
 
 
-@pytest.mark.parametrize("depth", [0, 5])
-def test_a_new_field_may_refer_to_existing_objects(site: Site, depth: int) -> None:
-    def tickets(is_new: bool, name: str = "ada") -> Make:
-        def make() -> dict[str, Any]:
-            user = record("User", "name", "address")(name, record("Address", "city")("Oslo"))
-            fields = ["assignee", "author"] if is_new else ["author"]
-            ticket = record("Issue", *fields)(*[user] * len(fields))
-            index = {"index": {name: user}} if is_new else {}
-            return index | {"ticket": below(depth, ticket), "users": [user]}
+def chain(first: int) -> Any:
+    """Return a class whose command stores a long chain, with cycles and many routes to its start."""
+    link = record("Link", "left", "right", "value")
 
-        return make
+    def fill(self: Any) -> None:
+        self.links = [link(left=None, right=None, value=first)]
+        for _ in range(5000):
+            self.links.append(link(left=self.links[-1], right=self.links[-1], value=1))
+        self.links[0].left = self.links[0]
 
-    check(site, tickets(False), [tickets(True)], [tickets(True, "eve")])
+    return type("Chain", (raft.Replicated,), {"fill": raft.command(fill)})
 
 
-def test_long_chains_and_cycles_are_compared_to_their_ends(site: Site) -> None:
-    def chain(step: int, first: int = 1, length: int = 5000) -> Make:
-        def make() -> dict[str, Any]:
-            link = record("Link", *["left", "right", "value"][::step])
-            links = [link(left=None, right=None, value=first)]
-            lists: list[Any] = [[]]
-            for _ in range(length):
-                links.append(link(left=links[-1], right=links[-1], value=1))
-            for _ in range(100):
-                lists.append([lists[-1]] * 2)
-            links[0].left = links[0]
-            lists[0].append(lists[0])
-            return {"links": links, "last": links[-1], "lists": lists}
-
-        return make
-
-    check(site, chain(1), [chain(-1)], [chain(-1, first=2), chain(-1, length=5001)])
+@pytest.mark.parametrize("first", [1, 2])
+def test_long_chains_and_cycles_are_compared_to_their_ends(site: Site, first: int) -> None:
+    leader, follower, _ = leader_first(nodes := site.cluster(chain(1)))
+    follower.stop()
+    leader.call.fill()
+    follower = site.start(chain(first), nodes.index(follower))
+    follower.ready(TIMEOUT)
+    follower.snapshot()
+    if first == 2:
+        assert '"links"' in until(lambda: status(follower).warnings.get("result-differed"))
+    else:
+        assert "result-differed" not in status(follower).warnings
 
 
 @pytest.mark.parametrize("attribute", ["prices", "reply"])
@@ -142,5 +136,9 @@ def test_the_defaults_of_a_key_are_no_difference(
 
         return make
 
-    other = [prices(fields, "us"), prices(fields, values=(6, 7)), prices(fields, values=(7, 5))]
+    other = [prices(fields, values=(6, 7)), prices(fields, values=(7, 5))]
+    if attribute == "reply":
+        other.append(prices(fields, "us"))
+    elif len(fields) > 1:
+        other = []  # with other fields, only a leader's snapshot can tell
     check(site, prices([("region", str, "us")]), [prices(fields)], other, version)

@@ -67,7 +67,8 @@ RECORD = (10, NO_HASHES, (1,), NO_HASHES, 300, b"\x02ok")
 DIGEST = (2**64 - 1, 70_000, 0)
 DIGESTS = [(10 + kind, NO_HASHES, (kind,), NO_HASHES, 300, b"\x02ok", DIGEST, [7]) for kind in (2, 3, 4)]
 FINISHED = (15, *DIGESTS[1][1:], True)
-HASHES_OF_0_6 = (300, [(2, 2**64 - 1, False, 300), (70_000, 0, True, 300)])
+HASHES = (300, [(2, 2**64 - 1, False, 300), (70_000, 0, True, 300)])
+HASHED_DIGESTS = [(10 + kind, HASHES, (kind,), HASHES) for kind in (2, 3, 4)]
 HEALTH_WITHOUT_SENTINEL = (
     12,
     [(300, 70_000, (1,)), (9, 300, (3,))],
@@ -225,7 +226,8 @@ OLDER = {
     "envelope/forward": envelope(FORWARD_WITHOUT_FIRST),
     "content/health": HEALTH_WITHOUT_SENTINEL,
     "content/introduction/generation": (8, [300, 70_000], 9, 300),
-    "content/outcomes/records": (15, (1, (9, 300, [(10, HASHES_OF_0_6), (13, HASHES_OF_0_6, (3,), HASHES_OF_0_6)]), 70_000)),
+    "content/outcomes/records": (15, (1, (9, 300, [(10, HASHES), *HASHED_DIGESTS]), 70_000)),
+    "content/outcomes/repair": (15, (3, 70_000, HASHED_DIGESTS[0])),
     "content/outcomes/request": (15, (2, 300, True)),
 }
 

@@ -565,6 +565,7 @@ pub fn older_cases() -> Vec<Case> {
         case("content/introduction/generation", introduction(300, &[], 0)),
         case("content/outcomes/records", outcomes::records_with_hashes()),
         case("content/outcomes/request", outcomes::request(0)),
+        case("content/outcomes/repair", outcomes::repair_with_hashes()),
     ]
 }
 

@@ -13,8 +13,9 @@ use crate::random_operator::deployment::{Deployment, Host, HostId, Role, Standin
 fn votes_after_restore(listed: &[(String, bool)], recorded: &[(String, bool)]) -> Vec<bool> {
     let voted = |name: &String| recorded.iter().find(|it| it.0 == *name).map(|it| it.1);
     let has_voter = listed.iter().any(|(name, _)| voted(name) == Some(true));
+    let second_site_votes = listed.iter().any(|(name, it)| *it && voted(name) == Some(true));
     let votes = |(name, is_standby): &(String, bool)| {
-        voted(name).filter(|_| has_voter).unwrap_or(!is_standby)
+        voted(name).filter(|_| has_voter).unwrap_or(!is_standby || second_site_votes)
     };
     listed.iter().map(votes).collect()
 }
@@ -347,6 +348,7 @@ impl Deployment<'_> {
             let names = self.names_in(hosts);
             let is_wrong = |host: &Host| match claim {
                 "be standbys" => host.votes(),
+                _ if claim.ends_with("voters do not") => !host.votes() && !host.standby_setting,
                 _ if claim.starts_with("vote, except") => host.votes() == host.standby_setting,
                 _ => claim.starts_with("vote") && !host.votes(),
             };

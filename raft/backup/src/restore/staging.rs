@@ -72,7 +72,8 @@ impl RestoreTarget {
             let others = if listed.is_empty() { "all members" } else { &others };
             let own = match self.kind {
                 NodeKind::Standby if voters.is_empty() => ", as this one does",
-                _ => "",
+                _ if voters.is_empty() => "",
+                _ => " while those voters do not",
             };
             parts.push(format!("{others} will vote, except hosts that set RAFT_STANDBY=true{own}"));
         }

@@ -248,10 +248,11 @@ pub fn classify(reply: &Reply) -> ReplyKind {
     ReplyKind::Answer(answer)
 }
 
-/// Interprets an error by its first word, whose meaning is guaranteed (docs/guarantees.md).
+/// Interprets an error by the words whose meaning is guaranteed (docs/guarantees.md).
 fn classify_error(error: &str) -> ReplyKind {
     match error.split(' ').next().unwrap_or_default() {
         "ERR" if error.starts_with("ERR max number of clients") => ReplyKind::NoEffect,
+        "ERR" if error.contains("; not applied") => ReplyKind::NoEffect,
         "ERR" | "WRONGTYPE" => ReplyKind::Answer(kv::Reply::Error),
         "CLUSTERDOWN" | "TRYAGAIN" | "LOADING" | "READONLY" | "MOVED" | "OOM" | "EXECABORT" => {
             ReplyKind::NoEffect

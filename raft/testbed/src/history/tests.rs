@@ -120,6 +120,7 @@ fn what_was_refused_did_not_happen_and_what_is_uncertain_may_have() {
         ("-CLUSTERDOWN no leader\r\n", vec![]),
         ("-TRYAGAIN too many wait\r\n", vec![]),
         ("-ERR max number of clients reached\r\n", vec![]),
+        ("-ERR no leader; not applied, safe to repeat\r\n", vec![]),
         ("-UNCERTAIN SET may or may not be applied\r\n", vec![None]),
         ("-SOMETHING else\r\n", vec![None]),
         ("-ERR value is not an integer\r\n", vec![Some(kv::Reply::Error)]),

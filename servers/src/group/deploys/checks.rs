@@ -79,7 +79,8 @@ impl Checks {
         self.confirmed.clear();
     }
 
-    fn has_confirmed(&self, node: NodeId, index: LogIndex) -> bool {
+    /// Returns whether a follower has had this leader's state after this entry, or a later one.
+    pub fn has_confirmed(&self, node: NodeId, index: LogIndex) -> bool {
         self.confirmed.get(&node).is_some_and(|confirmed| *confirmed >= index.max(LogIndex(1)))
     }
 

@@ -64,6 +64,9 @@ impl Deploys {
         let acknowledged = self.handed_over_at.unwrap_or(last);
         let new = Stop { began, acknowledged, is_saving: false, is_witnessed: false };
         let mut stop = self.stop.unwrap_or(new);
+        if last > stop.acknowledged && view.now < stop.began + MAX_WAIT && is_last_follower(view) {
+            (stop.acknowledged, stop.is_saving) = (last, false);
+        }
         if stop.is_saving {
             return StopStep::Save;
         }
@@ -71,7 +74,7 @@ impl Deploys {
         let must_wait = applier.is_within_entry()
             | match makes_checks(view, applier) {
                 true => self.must_leader_wait(view, applier, snapshots, &mut stop, is_busy),
-                false => must_follower_wait(view, applier, &mut stop, is_busy, is_on_disk),
+                false => must_follower_wait(view, applier, stop, is_busy, is_on_disk),
             };
         // An on-disk state machine needs no snapshot: its database already holds the state.
         stop.is_saving = !must_wait && !is_on_disk && !stop.is_saved(applier, snapshots);
@@ -99,22 +102,22 @@ impl Deploys {
         if is_draining || (is_busy && waited < MAX_CHECK_WAIT) {
             return true;
         }
-        let (is_saved, has_successor) =
-            (stop.is_saved(applier, snapshots), !successors(view).is_empty());
+        let (is_saved, successors) = (stop.is_saved(applier, snapshots), successors(view));
         let Some(verifier) = applier.deployment.verifier_mut() else { return false };
-        let is_compared = verifier.agreed_at() >= last_change;
-        if !(self.checks.covers(last_change) || (is_compared && is_saved)) {
+        // Each of them may be the last to stop, with nobody left to compare its state with.
+        let are_compared = successors.iter().all(|it| self.checks.has_confirmed(*it, last_change));
+        if !(self.checks.covers(last_change) || (are_compared && is_saved)) {
             verifier.wants_check = true;
             return waited < MAX_CHECK_WAIT || snapshots.local.is_in_progress();
         }
-        if self.checks.is_under_way() || (!is_compared && has_successor && waited < MAX_CHECK_WAIT)
-        {
+        let patience = if verifier.agreed_at() >= last_change { MAX_WAIT } else { MAX_CHECK_WAIT };
+        if self.checks.is_under_way() || (!are_compared && waited < patience) {
             return true;
         }
         self.finish_check(verifier, snapshots);
         let is_reached = |node| node == view.replica().id || view.answers_heartbeats(node);
         stop.is_witnessed =
-            !has_successor && quorum::is_quorum(view.replica().membership(), is_reached);
+            successors.is_empty() && quorum::is_quorum(view.replica().membership(), is_reached);
         false
     }
 
@@ -164,22 +167,27 @@ impl Stop {
     }
 }
 
+/// Returns whether the leader has no other follower that stays. It then needs this node to confirm
+/// all that the two have committed, as when a whole cluster is stopped.
+fn is_last_follower(view: ClusterView) -> bool {
+    let Some(leader) = view.other_leader() else { return false };
+    let stays = |voter| {
+        let report = view.peers.current_report(voter).filter(|_| view.hears(voter, Micros(0)));
+        voter != leader && report.is_some_and(|it| it.fitness == Fitness::Fit)
+    };
+    !view.replica().membership().others(view.replica().id).any(stays)
+}
+
 /// A follower applies the entries that it has acknowledged, and has the leader confirm its state.
 fn must_follower_wait(
     view: ClusterView,
     applier: &mut Applier<impl StateMachine>,
-    stop: &mut Stop,
+    stop: Stop,
     is_busy: bool,
     is_on_disk: bool,
 ) -> bool {
     let (waited, has_leader) = (view.now - stop.began, view.other_leader().is_some());
-    let last = view.replica().log().last().index;
-    // A leader that is stopping too appends no more, and needs this node to confirm all of its log.
-    let report = view.other_leader().and_then(|leader| view.peers.current_report(leader));
-    if report.is_some_and(|it| it.fitness == Fitness::Reluctant) {
-        stop.acknowledged = last;
-    }
-    let acknowledged = stop.acknowledged.min(last);
+    let acknowledged = stop.acknowledged.min(view.replica().log().last().index);
     let is_behind = applier.applied() < acknowledged || !applier.deployment.is_trusted();
     let last_change = stop.last_change(applier);
     let Some(verifier) = applier.deployment.verifier_mut() else { return false };

@@ -30,11 +30,19 @@ pub fn records() -> Content {
     ])
 }
 
-/// What is left of records that 0.6.0 has sent.
+/// What is left of a record that 0.6.0 has sent.
+fn without_hashes((index, kind): (u64, DigestKind)) -> OutcomeRecord {
+    OutcomeRecord { index: LogIndex(index), kind, ..OutcomeRecord::default() }
+}
+
 pub fn records_with_hashes() -> Content {
-    let empty =
-        |(index, kind)| OutcomeRecord { index: LogIndex(index), kind, ..Default::default() };
-    range([(10, DigestKind::Absent), (13, DigestKind::Check)].map(empty).into())
+    use DigestKind::{Absent, Cheap, Check, Pending};
+    range([(10, Absent), (12, Cheap), (13, Check), (14, Pending)].map(without_hashes).into())
+}
+
+pub fn repair_with_hashes() -> Content {
+    let (applied, claim) = (LogIndex(70_000), without_hashes((12, DigestKind::Cheap)));
+    Content::Outcomes(OutcomeMessage::Repair { applied, claim })
 }
 
 pub fn request(first_unchecked: u64) -> Content {

@@ -155,13 +155,14 @@ fn the_directory_of_a_removed_node_leads_no_restore_to_its_former_cluster() {
     let site = Site::new();
     let ([_a, _b, c], _) = site.bootstrap();
     site.ok(0, "backup monday.raft");
-    drop(c);
     site.awaits(0, &["member", "remove", "c", "--yes"], |_| true);
+    drop(c);
     let _leftover = site.start_alone(2);
     await_some("the refusal", || {
         let output = site.run_alone(2, "restore monday.raft --cluster --yes");
         assert!(!output.status.success());
         let said = String::from_utf8(output.stderr).ok()?;
+        eprintln!("{said}");
         said.contains("has members that cluster.members lacks").then_some(())
     });
 }
@@ -215,6 +216,7 @@ fn an_old_host_that_does_not_stop_causes_a_warning() {
     site.empty(0);
     done(&site.run_alone(0, "restore monday.raft"));
     done(&site.run_alone(1, "restore monday.raft --supersede"));
-    let (mut successor, _copy) = (site.start_alone(1), site.start_alone(0));
-    logs(&mut successor, "which does not stop for this one");
+    let _copy = site.start_alone(0);
+    site.await_key(0);
+    logs(&mut site.start_alone(1), "which does not stop for this one");
 }

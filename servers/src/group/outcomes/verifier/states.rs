@@ -46,9 +46,13 @@ impl Verifier {
             let next = self.records.last_digest(applied.next(), LogIndex(u64::MAX));
             self.heeds_cheap_digests() && next.is_some()
         };
-        self.needs_digest()
+        // It was still busy with the one before, and the leader may be waiting for it.
+        let last = self.records.last_check();
+        let has_skipped =
+            self.hashed_at < last && self.first_unchecked.is_some_and(|it| it <= last);
+        (self.needs_digest() || (has_skipped && !self.is_halted()))
             && !self.is_in_check()
-            && self.records.last_check() <= applied
+            && last <= applied
             && !has_cheap_digest()
     }
 
