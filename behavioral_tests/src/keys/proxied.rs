@@ -19,6 +19,9 @@ use store::scope::Scope;
 use store::{Deferral, Store};
 
 const LANES: usize = 3;
+/// Number of waiting stays at which a node gets no further one. Each move logs a fence, which causes
+/// turns and so more moves. Without a bound, that floods a slow cluster for good.
+const MAX_WAITING: usize = 2 * LANES;
 const MAX_PIPELINE: u64 = 5;
 const NIL: &[u8] = b"*-1\r\n";
 
@@ -84,7 +87,9 @@ impl Proxied {
             return Ok(Vec::new());
         }
         let lane = chance.below(LANES as u64) as usize;
-        if chance.percent(if self.lanes[lane].needs_stay { 30 } else { 6 }) {
+        let waiting = self.stays.values().filter(|stay| stay.node == node && stay.is_busy).count();
+        if waiting < MAX_WAITING && chance.percent(if self.lanes[lane].needs_stay { 30 } else { 6 })
+        {
             self.begin_stay(lane, node, &mut chance);
         }
         let here = self.stays.iter().filter(|(_, stay)| stay.node == node && !stay.is_busy);

@@ -221,10 +221,12 @@ def test_a_state_that_cannot_be_stored_is_still_compared(
     node.call.pay()
     with pytest.raises(raft.Error, match="its last snapshot has failed"):
         node.stop()
-    changed = [bank(keep, 5), bank(lambda _: None, 5), bank(lambda _: keep(5), 1)]
-    for cls in changed[: 2 + is_compared]:
+    changed = [bank(keep, 5), bank(lambda _: keep(5), 1)]
+    for cls in changed[: 1 + is_compared]:
         with pytest.raises(AssertionError, match="another state"):
             check_deploy(cls, site.options(0)["data"])
+    # A limit in docs/deploys.md: without a snapshot to decode, another shape hides the other fee.
+    assert check_deploy(bank(lambda _: None, 5), site.options(0)["data"]).compared_entries == 1
     with pytest.raises(AssertionError, match="cannot be written as a snapshot"):
         check_deploy(bank(keep, 1), site.options(0)["data"])
 

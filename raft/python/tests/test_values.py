@@ -288,8 +288,9 @@ class Ticket:
 
 def test_a_state_that_changes_when_it_is_read_back_gets_no_snapshot(node: raft.Node[Store]) -> None:
     node.call.append(Ticket(1))
-    with pytest.raises(raft.Error, match="changes when it is read back"):
-        node.snapshot()
+    for operation in node.snapshot, node.stop:
+        with pytest.raises(raft.Error, match="changes when it is read back"):
+            operation()
 
 
 def test_the_deepest_state_that_is_written_can_be_read() -> None:
