@@ -388,7 +388,9 @@ mod tests {
         };
         let recorded = named(&[("a", false), ("d", true)]);
         let listed = named(&[("a", false), ("d", true), ("e", true), ("f", false)]);
-        assert_eq!(votes_after_restore(&listed, &recorded), [false, true, false, true]);
+        assert_eq!(votes_after_restore(&listed, &recorded), [false, true, true, true]);
+        let before_takeover = named(&[("a", true), ("d", false)]);
+        assert_eq!(votes_after_restore(&listed, &before_takeover), [true, false, false, true]);
         assert_eq!(votes_after_restore(&listed[..1], &recorded), [true]);
     }
 }
