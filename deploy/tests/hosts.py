@@ -176,7 +176,7 @@ class Hosts(Site):
         options = ("--requirepass", "s3cret", "--save", "", "--repl-diskless-sync-delay", "0")
         self.start("nsenter", f"--net={network}", "redis-server", *options, cwd=self.folder)
         old = "REDIS_PASSWORD=s3cret raft switch redis://old.example:6379"
-        (service,) = blocks("link.md")
+        (service,) = blocks("from-redis.md")
         self.on("a", login + "raft cli flushall\n" + service)
         until("it follows", lambda: "following" in self.on("a", login + "raft cli raft.link status"))
         self.on("a", "systemctl kill --signal KILL raft-follow")

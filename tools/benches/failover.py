@@ -212,4 +212,4 @@ def main() -> None:
     if not words:
         programs = {"Raft": options.raft, "Redis": "redis-server"}
         sections.write("internals/benchmarks.md", "gaps", clients, programs)
-        sections.write("internals/benchmarks.md", "jobs", jobs, programs)
+        sections.write("figures.md", "jobs", jobs, programs)

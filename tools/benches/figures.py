@@ -1,4 +1,4 @@
-"""Compares with Redis, Valkey and etcd, and updates the tables of docs/figures.md and docs/internals/figures.md, which says what this needs."""
+"""Compares with Redis, Valkey and etcd, and updates the tables of the manual. docs/internals/benchmarks.md says what this needs."""
 
 import argparse
 import json
@@ -192,7 +192,7 @@ def main() -> None:
     for name in options.only or SECTIONS:
         print(f"measuring: {name}", file=sys.stderr)
         measure, programs = SECTIONS[name]
-        page = "figures.md" if name in ("small", "sparse", "failover") else "internals/figures.md"
+        page = "figures.md" if name in ("small", "failover") else "internals/benchmarks.md"
         sections.write(
             page,
             name,

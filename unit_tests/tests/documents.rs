@@ -79,7 +79,7 @@ fn every_key_stands_in_the_table_as_the_program_has_it() {
 
 #[test]
 fn every_directive_of_redis_stands_in_the_table_as_the_program_has_it() {
-    holds_table("docs/internals/redis.md", "directives", &config::redis_conf::table());
+    holds_table("docs/migration.md", "directives", &config::redis_conf::table());
 }
 
 /// Compares the table between two marks of a page.

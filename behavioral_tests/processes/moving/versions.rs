@@ -1,5 +1,5 @@
 //! Whole migrations from each kind of server, under a load of its own commands, and the exceptions
-//! of `docs/link.md`. `SEED` generates another load.
+//! of `docs/migration.md`. `SEED` generates another load.
 
 mod load;
 

@@ -209,7 +209,7 @@ pub(crate) fn of_survivor(
     if let Some(error) = chunks.take_read_error() {
         return Err(format!(
             "the state in {name} cannot be written as a snapshot: {error}. Start this node with a \
-             program that leaves that value out; see \"When snapshots fail\" in docs/typed-machines.md"
+             program that leaves that value out; see \"When snapshots fail\" in docs/library.md"
         ));
     }
     let meta = found.meta.clone();

@@ -1,6 +1,6 @@
 //! Warnings for the plan about commands that the server's own replicas accept but a link does not.
 //! They are only warnings, since no statistics show which options clients use.
-//! `docs/internals/redis.md` has the same list.
+//! `docs/migration.md` summarizes them.
 
 use client::Client;
 use console::exit::Failure;

@@ -18,6 +18,61 @@
 //! - `replies`: converts between RESP and Lua values.
 //! - `command_arguments`, `float_format`: build the commands that are passed to the host.
 
+// Design notes:
+//
+// The package `kv/scripting` compiles a script with Lua's compiler, and inserts calls of guards
+// into the bytecode: they charge for instructions that take more than constant time, and refuse
+// keys with addresses and assignments to globals. A hook counts instructions. Libraries are
+// read-only proxies. Each thread has a long-lived Lua state, whose garbage is collected only
+// between runs. A run has a new coroutine up to level 10. From level 11 on, one coroutine is reset
+// before each run, including the size of its stack, because growing that takes steps.
+//
+// The package `kv/lua` builds Lua from its unchanged source package, and edits the copy as
+// `kv/lua/build/patches.rs` says. That adds a meter for memory and for the work inside Lua, a hash
+// of all bytes of a string, numbers that are the same on all processors, and the fixes of
+// CVE-2025-49844, CVE-2025-46817 and CVE-2025-46819. All but the fixes are turned on by the level.
+//
+// From level 11 on, the commonest functions of the sandbox have a *shortcut*: native code that Lua
+// tries before the function itself. It answers the usual arguments and declines all others, so
+// errors have one implementation. Those of the standard library are in `kv/lua/build/shortcuts.c`.
+// Those of `redis.call` and `cmsgpack.unpack` are in Rust, and work directly on Lua's stack.
+//
+// Functions in Rust work on Lua's own values (`kv/lua/src/values.rs`), which need no references
+// because the collector is stopped. Up to level 13, calls reach them through a wrapper in Lua and
+// mlua. From level 14 on, calls are *direct* (`kv/lua/build/direct.c`): Lua skips the wrapper, and
+// runs the same Rust function, or Lua's own C function, on the caller's stack. If a Rust function
+// fails, a Lua function raises its error after Rust's frames have returned. If a C function fails
+// or the arguments are unusual, the wrapper runs. Error messages are therefore the same at all
+// levels.
+//
+// From level 14 on, the top level of a library runs once for each Lua state, on a fixed budget of
+// its own. The tables and upvalues that it makes are marked. A call that changes one first pays for
+// saving it, and it is restored before the next run (`kv/lua/build/kept.c`). Neither the collector
+// nor Lua's cache of missing metamethods may change a marked table, because both would show in
+// steps or in the order of `pairs`. Every call pays the same share of the top level, whether or not
+// its node had to run it. A top level that exceeds the fixed budget runs for each call, as at the
+// older levels.
+//
+// That share is fair only while libraries stay loaded, and `EVALSHA` pays nothing for compiling. So
+// the engine evicts no program that the store still has. From level 15 on, the total cost of
+// libraries is limited. It depends only on the source, so each node measures it when it first needs
+// it. A run that exhausts its budget leaves the Lua state unusable, and pays for loading all
+// programs again.
+//
+// From level 12 on, Lua raises an error instead of growing a table beyond the limit. No error may
+// pass through Rust's frames, so a table that Rust fills, and a stack, count with the room for
+// their next growth. Cache misses are priced by the run's memory, and `tools/prices` looks for
+// other work that costs too little. At all levels, strings are interned by a second, secret hash:
+// scripts can make Lua's own collide, and that search cannot be counted, since it meets strings of
+// earlier runs.
+//
+// Prices, these changes, the shortcuts, the code in `kv/scripting/src/sandbox` and the versions of
+// Lua, mlua and libm decide what a log entry does. To change them takes a level;
+// `endless_scripts_end_in_the_round_in_which_they_always_did` and
+// `usual_scripts_take_the_steps_that_they_always_did` notice many such changes.
+// `unit_tests/tests/store/sandbox/corpus.rs` holds the replies, steps and memory of every library
+// function against those recorded for each released level.
+
 mod budget;
 mod calls;
 mod command_arguments;

@@ -1,6 +1,6 @@
 //! The work that has been applied since the leader admitted the current entry, from level 15 on.
 //! Admission can only estimate what a write costs. This count bounds the damage of a wrong estimate
-//! ("Admission" in `docs/internals/design.md`).
+//! (see the design notes in `servers/src/group/admission/mod.rs`).
 
 use std::collections::VecDeque;
 

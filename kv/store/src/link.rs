@@ -2,6 +2,58 @@
 //! them over to one. It is replicated state, from level 10 on. This module also defines the *items*
 //! in which a *feeder* sends the source's commands to the store.
 
+// Design notes:
+//
+// `raft import` and `raft follow` are clients. They turn what another server has into commands, and
+// send these in *items* with `RAFT.LINK FEED`. The store keeps the *link* as replicated state:
+// phase, source, run, serial and position. So the death of a leader is an ordinary failover, no
+// node needs the other server's password, and no node parses its files.
+//
+// Clients can write only in the phases `none` and `ended`, and otherwise get `READONLY`:
+// - `loading` begins with `BEGIN` or `AGAIN`, which remove all keys and functions, or with an item
+//   that is a `PART`. Reads get `LOADING`.
+// - `following` begins with an item that is `WHOLE`.
+// - `broken` begins when a fed command fails or is unknown. Only a new copy fixes it.
+// - `fenced` begins with `FENCE`, and `ended` with `END`.
+//
+// A request is refused when it is applied, since the node that took it may not have heard of the
+// link. Messages, users, `CONFIG` and `SCRIPT LOAD` work in every phase.
+//
+// Once, and in order: an item takes effect only if it names the link's run and serial. Each
+// `BEGIN`, `AGAIN` and `RESUME` makes a new run, which shuts out earlier feeders. The serial is a
+// hash of all items so far. A count would not do: after a failure the commands may be cut
+// elsewhere, and an item of the new cut could follow one of the old that arrives late.
+//
+// All or nothing: an item is one request. If it meets a limit, the link stays as it was, and the
+// feeder tries smaller items. A command or a transaction of the master stays in one item if it fits
+// into 16 MiB and `client.max_request`. Otherwise it comes in parts, as a full copy does, and the
+// store keeps the beginning of a command until its end arrives. One command may have 65 MiB.
+//
+// Only the source removes keys. While the link is open, no key or field expires and none is
+// evicted. Clients do not see one whose time has passed, but fed commands do: `SET k 5 PX 100`,
+// `INCR k` and `PERSIST k` must give 6, however late they arrive. So a key that clients have seen
+// gone may come back. Append-only files are replayed by the same rule. Fed commands need no
+// permissions, so `RAFT.LINK` gives access to all keys.
+//
+// What masters send is mostly what clients may send here; `docs/migration.md` names the exceptions.
+// Where servers disagree on what is valid, a fed command gets the more lenient rule. Reads such as
+// `PFCOUNT` are skipped. Redis 6 sends TTLs as spans, so here they end later by the lag.
+//
+// One switch at a time. `raft switch` claims the link with `RAFT.LINK SWITCH token CLAIM
+// milliseconds`, and renews that lease every second. The steps `RENEW`, `FENCE`, `END` and
+// `RELEASE` take effect only for the token that has claimed the link last. Before it fences, a
+// switch extends its lease over the whole pause, so it can lift the old server's fence without
+// asking anyone. A second switch waits while the lease runs down, and fails if it is being renewed.
+//
+// The time of the last item is replicated state from level 11 on, so a restarted node does not take
+// a dead link for a fresh one. `RESUME` does not count, since a follower in a crash loop feeds
+// nothing.
+//
+// Backups: a snapshot holds the link. `raft restore` and `raft recover` end it, so the new cluster
+// takes writes and no old follower feeds it. Half-loaded data are the exception: `raft backup`,
+// `raft restore` and `raft import` refuse them, and a cluster that `raft recover` creates from them
+// stays `loading`.
+
 use std::fmt;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;

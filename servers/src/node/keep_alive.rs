@@ -2,6 +2,19 @@
 //! Must never receive, never touch the Raft core, and never send for longer than `max_busy` at a
 //! time: a node that hangs must be replaced.
 
+// Design notes:
+//
+// - Why a keep-alive thread, and no thread for the state machine? That would add two hand-offs to
+//   each read. Commands that can pause would mean another form of every handler, and cannot cover
+//   Lua or the library's machines.
+// - Why is a sign of life a heartbeat of round 0? It is then no more than a late message, so safety
+//   needs no new argument, and older followers understand it. It confirms no round, or a leader
+//   that was replaced meanwhile would renew its lease.
+// - Why do followers send it, too? They apply after the leader, and it would step down meanwhile.
+// - Why does the keep-alive thread not look at the processor time? A machine may be busy waiting,
+//   and a starved host gives none. So a node that hangs leads for `raft.max_busy`; a stopped
+//   process takes its keep-alive thread with it.
+
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{self, RecvTimeoutError};

@@ -2,6 +2,36 @@
 //! per batch and per log entry. Must never delay a request to wait for others, nor let a read wait
 //! for the log.
 
+// Design notes on serving many clients:
+//
+// - When do connections share a batch? When each has one command of up to 1 KiB, and these wait in
+//   the mailbox together. Up to 64 writes then share a log entry, and up to 64 reads a request.
+//   Nothing waits for others to join. Scripts, commands in `@dangerous`, and a connection whose
+//   last replies exceeded 4 KiB never share.
+// - How does each keep its own limits? A batch's limits are checked between its commands, so a
+//   command either runs with all of its own or has no effect. In the second case its connection
+//   submits it again, alone. To the store, a shared entry is a pipeline, so it needs no new level.
+// - How does a connection know that a request was deferred? The store appends one byte to the
+//   error, which no script can produce (`kv/store/src/protocol/deferral.rs`). The connection
+//   answers the requests before it, and begins the next batch with it. If it was the first, one
+//   loop submits the batch again (`connection/retry.rs`).
+// - What if a batch of reads cannot run at once? It stops when the turn has lasted about a
+//   heartbeat, and it does not wait as a whole for one query's expired key (`applier/reads.rs`). A
+//   shared batch is split: finished replies leave, and the other queries go on alone. So is one
+//   that the leader would have to run. A pipeline gets its first replies, and its connection
+//   submits the rest. Any other batch continues in the next turn, before any entry. After a turn of
+//   reads, entries go first, so that neither starves.
+// - What do shared writes still share? Their replies leave when the whole entry is applied, which
+//   may take several turns. They time out together only if that takes longer than `client.timeout`
+//   plus `raft.max_busy`.
+// - Why does a connection prefetch its own memory? Between two of its requests, all other
+//   connections and the kernel have used the processor's caches. Its task would wait for one line
+//   after the other, so it asks for all at once (`kv/redis_server/src/prefetch.rs`). The keys of
+//   several clients' reads are prefetched together, like those of a pipeline.
+// - When does the leader poll instead of sleeping? Only between the reads of a few clients
+//   (`servers/src/node/busy_polling.rs`). With more, the processor is needed by them and by the
+//   follower whose answer the reads wait for.
+
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;

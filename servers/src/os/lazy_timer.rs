@@ -1,6 +1,20 @@
 //! Timers for periodic work that may run a little late. They fire at the end of a turn, for which the
 //! node's thread is awake anyway, so an idle node wakes for its heartbeats and little else.
 
+// Design notes on an idle node:
+//
+// - What wakes it? Heartbeats and their replies, the keep-alive thread, and a few checks each
+//   second. Other periodic work runs at the end of a turn that happens anyway. An ordinary tokio
+//   timer would often cost two wake-ups, since its timer wheel also wakes to refile it.
+// - What does that give up? Below 20 requests and entries a second, the doctor's record notices
+//   only pauses of over 170 ms.
+// - Which files does it open? Those of `/proc` and cgroups stay open. It lists its data directory,
+//   and opens the log and the superblock by name, since that is how it notices their loss. TLS
+//   files are read each second.
+// - How many syncs does a write cost? One, while writes are less than 0.9 s apart, plus one each
+//   second for the superblock. The last write before a pause costs up to three more: the empty
+//   batch that proves it, and both slots of the superblock.
+
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::task::{Poll, Waker};

@@ -18,6 +18,54 @@
 //! - [`retention`]: obsolete files that stay for point-in-time recovery;
 //! - [`backup`]: snapshots outside of any data directory.
 
+// Design notes on the log:
+//
+// - Why are new files filled with zeros? In a file that grows, or whose space is only reserved, a
+//   write also changes the file system's own data, and each sync has to write that, too. But the
+//   log never waits for that: if it needs a file that is not filled yet, the rest is only reserved.
+// - Why is an old file used again as it is? Filling one writes as much again as the log does.
+//   Recovery does not mistake old batches for new ones, as each file's checksums have a random
+//   number of their own mixed in. The file's head says whether it began with zeros or with
+//   leftovers (`InitialContent`): among zeros any other byte shows that something was cut off,
+//   among leftovers an intact header does, or any other byte in the zeros with which each write
+//   fills its last page. Waiting after every crash would need no such evidence, but would delay
+//   each restart while a voter is absent.
+// - How many are kept for that? A snapshot frees a whole interval's segments at once, and the log
+//   needs as many until the next. They are deleted when space is short, or they could block the
+//   snapshot that makes room. Only the one that the log has claimed stays.
+// - Why are old files freed in steps? A file system that frees 64 MiB at once holds up all syncs
+//   for 15 ms or more. But small steps alone are slower than a busy node writes, and its disk would
+//   fill. So each byte that is written has two freed, as long as any are left, and writes wait if
+//   that falls behind by 256 MiB.
+// - Why does the log bypass the page cache? A node never reads back what it logs, so cached pages
+//   would cost a copy and memory for nothing. Fresh memory can be slow on a virtual machine. For
+//   the same reason a snapshot that is being taken leaves the cache after each sync, and long
+//   batches go to the device from the buffer in which they were encoded.
+// - Why is nothing synced on the node thread? It would save one client's write two hand-offs
+//   between threads. But heartbeats, reads and replies would wait for each sync, and a disk that
+//   hangs would look like a dead node.
+//
+// Design notes on a full disk:
+//
+// - Why does a backup use a file if it can? A frozen copy of the state keeps every value that
+//   changes, and a slow client would hold it for long. Without a file
+//   (`background/diskless_backup.rs`), the state is also encoded twice, since the protocol begins
+//   with the size.
+// - Why not refuse writes when one fails? A log whose last write failed has an unknown end. So a
+//   node claims the next file when half of the present one is used, at the latest. If that fails,
+//   half a file is left for votes, and the writer looks for room every 200 ms
+//   (`Wal::preallocate_and_check_space`).
+// - Why does a full follower not refuse an append? It treats the append as lost, and the leader's
+//   ordinary repair continues when there is room. Its heartbeat replies say that it is full, so the
+//   leader refuses commands that no majority could append.
+// - Why does a full leader sometimes stay? It gives way when a voter with room has the whole log.
+//   If there is none, no other leader would do better, and reads continue. Full nodes wait two
+//   election timeouts longer than others, and ignore hints.
+// - What happens to writes under way? They wait in the writer, in order, with their promises, as on
+//   a slow disk.
+// - Why ask for free space first? A node that found out by filling a file would fill the disk again
+//   and again.
+
 pub mod application;
 pub mod backup;
 pub mod committed;

@@ -1,8 +1,21 @@
 //! The history for point-in-time recovery: obsolete segments and snapshots, renamed so that no
 //! start and no older program reads them. Nothing about a retained file may ever stop the node.
 //!
-//! `plan` decides what stays, and `view` reads it. See "Retained history" in
-//! `docs/internals/design.md`.
+//! `plan` decides what stays, and `view` reads it.
+
+// Design notes:
+//
+// - Why are the files renamed? A start, scrubbing and older programs then do not see them. So they
+//   cost no time or memory, and their damage stops nothing.
+// - Why only some snapshots? All of them would take half of the budget. With only the oldest, the
+//   reach would drop to nothing when it goes.
+// - Which clock ages them? The monotonic one, from when the process first saw a file. By any other,
+//   a jump or a night's downtime would erase the history that an operator is about to need.
+// - Why do segments outlast their snapshot? An archive can still read them. And erased one at a
+//   time, they are all reused as new segments. While the history is still growing, none is free for
+//   reuse, so a node fills up to one budget of new files with zeros.
+// - What is `gap-INDEX.retained`? An empty file that says where a leader's snapshot has replaced
+//   the log. Headers do not show that, and the reported reach must end there.
 
 mod plan;
 mod view;

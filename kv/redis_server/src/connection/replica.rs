@@ -2,6 +2,20 @@
 //! effects of all later requests. Must never build the copy on the node thread, and never continue
 //! after a gap in the changes.
 
+// Design notes:
+//
+// - Why does `PSYNC` write an entry? The node freezes its store when it applies that entry, and
+//   collects effects from there on. So copy and effects meet without a hole, and the copy has all
+//   that any node has answered. The entry changes nothing.
+// - Why effects, and not the log's commands? Redis would pick other members, read another clock,
+//   and end its blocks of streams elsewhere. It also hides no expired key from its master's
+//   commands, so each removal is sent before the key is used again.
+// - Why is the copy made twice? Its size must come first, unless the replica takes a mark at the
+//   end, which not every tool does. Counting takes time on another thread, but neither a file nor
+//   memory.
+// - Why no partial copies? They need a backlog at every node, with the same offsets, which every
+//   write would pay for.
+
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::future::poll_fn;

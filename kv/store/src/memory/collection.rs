@@ -3,6 +3,25 @@
 //! trees even if it is packed again. Whether it has ever been large is replicated state, which
 //! snapshots and digests include. No result may depend on the current representation.
 
+// Design notes:
+//
+// - Why one tree for all four types? A snapshot must not copy a million members, and ranges, ranks
+//   and random picks need the n-th element. A B-tree that counts its elements and shares its nodes
+//   gives both (`kv/store/src/memory/collection`). Its leaves hold the bytes of many elements, so
+//   there is no allocation for each.
+// - Why no hash table for members? It would be a second structure to share with snapshots. A search
+//   in the tree waits for memory several times, so the searches of a pipeline take each step
+//   together beforehand (`collection/prefetch.rs`).
+// - Why is the form replicated state? A small hash keeps the order of insertion, on which
+//   applications rely although Redis does not promise it. A large one is ordered by the hashes of
+//   its fields, which are the cursors. Scripts and `SPOP` act on that order.
+// - Why is a shrunk collection packed, yet keeps the large order? Its trees would take many times
+//   what it counts for. Counting them would make an upgrade evict keys, and a new order would need
+//   a level. `unit_tests/tests/store/footprint.rs` holds the count against a counting allocator.
+// - Where do random numbers come from? From the secret seed of the keys, the entry's time, the
+//   command's revision and a count of its random numbers. Reads have a count of their own, since
+//   not every node runs them.
+
 pub mod builder;
 pub mod index;
 mod large;

@@ -1,5 +1,22 @@
-//! The commands by which a node brings a large request into the log in parts, from level 11 on
-//! ("Large requests" in `docs/internals/design.md`). Only the last one may change data.
+//! The commands by which a node brings a large request into the log in parts, from level 11 on.
+//! Only the last one may change data.
+
+// Design notes:
+//
+// The client's node *stages* a request above 16 MiB
+// (`kv/redis_server/src/connection/large_requests.rs`). `raft.stage` reserves room in the store,
+// each `raft.part` adds 2 MiB, and `raft.run` applies their sum as if it had been in that entry.
+// These are ordinary writes, so each takes effect once across leader changes.
+//
+// - Why not larger entries? Frames, segments and queues would all have to grow, and every client
+//   would wait while one crosses a link.
+// - Why are the parts replicated state? A snapshot may fall between two of them.
+// - Who checks the size? Every member tells the log its memory. The client's node reads that
+//   linearizably before it logs anything.
+// - What if that node dies? The store drops the parts after 30 s of log time without another one.
+//   If only the connection ends, the transfer's own task drops them.
+// - What if a session's command is refused? It may be a retry, so the node asks for its outcome
+//   instead. That closes an unused number, so a temporary refusal becomes `UNCERTAIN`.
 
 use messages::Level;
 

@@ -1,10 +1,53 @@
-//! Admits writes only as fast as they are replicated and applied ("Admission" in
-//! `docs/internals/design.md`). An entry cannot be taken back, so excess writes wait outside the
-//! log, where they can be refused.
+//! Admits writes only as fast as they are replicated and applied. An entry cannot be taken back, so
+//! excess writes wait outside the log, where they can be refused.
 //!
 //! [`costs`] estimates how long a write will take, and a `gate` limits the sum of those estimates.
 //! A write passes two gates: one at its client's node, and one at the leader. After failures, a
 //! `byte_window` also limits the bytes at the first.
+
+// Design notes:
+//
+// An entry cannot be taken back, and its price is unknown until it has run. So each node times its
+// entries, and keeps a moving average for each *kind* of command: a Redis command, a script, a
+// variant, or a Python method. Commands above 4 KiB are also told apart by their size. A *gate*
+// admits writes until their estimates add up to a 25th of `client.timeout`. Estimates are not
+// replicated, and decide only when a write enters the log.
+//
+// - Why two gates? Only a client's own node can refuse a write with certainty, and sees the client
+//   leave, so the excess waits there. The leader's gate bounds the sum of all nodes. Neither looks
+//   at a follower's progress.
+// - Why six lanes? Light, large, medium and heavy writes, unknown scripts and other unknown writes
+//   each have a budget, so that none starves another. A shared batch is split unless all its
+//   commands are light.
+// - What is the kind of a transaction? That of one of its scripts, or else the set of its commands.
+// - What does a refused script teach? Nothing, if it was quick. Clients often call a script before
+//   they load it, and `NOSCRIPT` would make it count as light.
+// - Is a stream of distinct scripts slow? Unknown kinds begin with one write at a time. That window
+//   doubles with each round trip while they wait, up to as many as the last one would fit into a
+//   budget.
+// - What if an estimate is wrong? The store does not rely on it. From level 15 on, the leader
+//   states in each batch's origin how many earlier entries it had not applied. If those have taken
+//   more than 2²⁷ steps besides the largest of them, the store defers the batch from its first
+//   request that may be slow (`kv/store/src/backlog.rs`). Every node and every replay defers the
+//   same requests. The connection submits them again within their first timeout, by when their kind
+//   counts as heavy. Commands on strings and those in `@fast` pass until they have added 2²⁶ steps.
+//   Those in `@admin` and large requests are bounded otherwise, and always pass.
+// - Why an index, and not a total of steps? A total would add up any difference between two nodes'
+//   counts for ever. The index makes them count only the backlog.
+// - What if the links or disks are the limit? The leader admits nothing behind an entry that has
+//   outlasted `client.timeout`, and refuses forwarded writes at once if that entry is not even
+//   committed. After an admitted write has failed in such a way, its lane limits the unanswered
+//   bytes to 64 KiB, plus those that succeeded in the last third of `client.timeout`
+//   (`byte_window.rs`). The limit ends when it has held nothing back for `client.timeout`. If it
+//   were always on, healthy bursts would take several round trips.
+// - Who goes first? The oldest write, but each client that times out or leaves lets the four newest
+//   pass. In arrival order, each write would be applied just as its client gives up. A fixed period
+//   of "newest first" would renew itself through the timeouts of the writes that it starves.
+// - Why are slow entries' commits announced at once? With few entries in flight, followers would
+//   otherwise apply one while the leader waits for them to acknowledge the next.
+// - What is exempt? Timers, expiry and membership changes, which are no clients' requests.
+// - Why does Python size its own batches? All calls of a batch are one command, so it ends a batch
+//   at an estimated 50 ms.
 
 mod byte_window;
 pub mod costs;
