@@ -1,4 +1,7 @@
-"""Compares with Redis, Valkey and etcd, and updates the tables of the manual. docs/internals/benchmarks.md says what this needs."""
+"""Compares with Redis, Valkey and etcd, and updates the tables of the manual.
+
+docs/internals/benchmarks.md says what this needs.
+"""
 
 import argparse
 import json
