@@ -156,7 +156,8 @@ impl Deploys {
         let delay = Some(view.settings.verify_every).filter(|it| it.0 > 0 && *it < CHECK_DELAY);
         let due = checks.unchecked_since.map(|since| since + delay.unwrap_or(CHECK_DELAY));
         verifier.wants_check |= due.is_some_and(|due| view.now >= due.max(checks.next_periodic))
-            || (has_drained && !checks.covers(last_change));
+            || (has_drained && !checks.covers(last_change))
+            || verifier.has_abandoned_check();
         if verifier.wants_check && snapshots.newest().is_none_or(|it| it.position.index < applied) {
             snapshots.request(view, applied);
         }

@@ -126,6 +126,13 @@ impl Verifier {
         self.part == VerifierRole::Decides && !self.is_on_disk
     }
 
+    /// Returns whether an earlier leader has begun the last check, and has not finished its digest.
+    /// Followers wait for that digest until another check takes its place.
+    pub fn has_abandoned_check(&self) -> bool {
+        let last = self.records.get(self.records.last_check());
+        self.computing.is_none() && last.is_some_and(|it| it.kind == DigestKind::Pending)
+    }
+
     /// Returns the entry after which a digest is being computed in the background.
     pub fn computing(&self) -> Option<LogIndex> {
         self.computing
