@@ -4,7 +4,7 @@ work=$PWD/target/python
 
 step "lints of the Python package"
 lint_python raft/python
-test_packages=(-c raft/python/pinned.txt fastapi pytest uvicorn)
+test_packages=(-c raft/python/pinned.txt fastapi freezegun pytest uvicorn)
 pypi linters "${test_packages[@]}" redis
 env -C "$package" "$tools/mypy" --strict --cache-dir "$work/mypy"
 env -C "$package" cargo fmt --check

@@ -122,6 +122,26 @@ def increment(transaction: raft.Transaction, key: str) -> None:
     counts[key] = counts.get(key, 0) + 1
 
 
+def rename(transaction: raft.Transaction, name: str) -> None:
+    """Change one row of a dictionary."""
+    transaction.dict(name)["1"].name = str(random.random())
+
+
+def first_key(transaction: raft.Transaction, name: str) -> str:
+    """Return the first key of a dictionary."""
+    return next(iter(transaction.dict(name)))
+
+
+async def longest_stall(items: raft.Dict) -> float:
+    """Return the longest time for which other tasks cannot run while all items are read."""
+    reading, longest = asyncio.ensure_future(items.items.aio()), 0.0
+    while not reading.done():
+        start = time.monotonic()
+        await asyncio.sleep(0)
+        longest = max(longest, time.monotonic() - start)
+    return longest
+
+
 def redis_transactions(port: int) -> float:
     """Return the rate of the same increments with `WATCH`."""
     client = redis.asyncio.Redis(port=port)
@@ -244,10 +264,15 @@ class OurWorker(Worker):
             "put and get": lambda: (jobs.put(row), jobs.get()),
             "put, take, acknowledge": lambda: (jobs.put(row), jobs.take(lease=60).acknowledge()),
             "acquire and release": lambda: lock.release(lock.acquire()),
+            "first key": lambda: next(iter(items)),
+            "page of 100": lambda: items.scan(after="5", limit=100),
+            "small transaction": lambda: node.transact(rename, f"{keys} keys"),
+            "first key in a transaction": lambda: node.transact(first_key, f"{keys} keys"),
             "keys": items.keys,
             "items": items.items,
         }
-        return {name: 1000 / rate(call) for name, call in calls.items()}
+        times = {name: 1000 / rate(call) for name, call in calls.items()}
+        return times | {"longest stall in items.aio": 1000 * asyncio.run(longest_stall(items))}
 
     def fill(self) -> float:
         """Store `ROWS` dataclasses, and return the longest call meanwhile, in milliseconds."""
@@ -388,9 +413,11 @@ def measure_transactions(directory: str) -> None:
 def measure_sizes(directory: str) -> None:
     """Time the calls beside small and large data, and the pause for a snapshot."""
     with Cluster(SYSTEMS[0], directory) as nodes:
-        small, large = (nodes.ask(nodes.leader(), "call_times", keys) for keys in (10, 200_000))
+        small, large = (nodes.ask(nodes.leader(), "call_times", keys) for keys in (1000, 200_000))
         for name in small:
-            print(f"{name:36}{small[name]:8.2f} ms with 10 keys, {large[name]:8.2f} with 200,000")
+            print(
+                f"{name:36}{small[name]:8.2f} ms with 1,000 keys, {large[name]:8.2f} with 200,000"
+            )
     with Cluster(SYSTEMS[0], directory) as nodes:
         leader = nodes.leader()
         term, state, pauses, pickling = nodes.ask(leader, "term"), rows(0, ROWS), [], []

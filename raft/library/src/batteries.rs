@@ -5,12 +5,13 @@
 //! client from its handle, and look up objects by name:
 //! `Batteries::new(&node).counter("visits").add(1).await?`.
 //!
-//! [`Batteries::transact`] changes several keys together.
+//! [`Batteries::transact`] changes several keys and queues together.
 //!
 //! Writes take effect exactly once, even across leader changes, and reads are linearizable. Every
 //! call can fail with an [`Error`], which says whether the call had an effect. `docs/batteries.md`
 //! has an example of each kind of object.
 
+mod changes;
 mod client;
 mod counter;
 mod error;
@@ -24,17 +25,19 @@ mod set;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod turns;
 mod undo;
 mod value;
 mod watch;
 mod wire;
 
+pub use changes::Changes;
 pub use client::Batteries;
 pub use counter::Counter;
 pub use error::Error;
 pub use list::List;
 pub use lock::{Hold, Lock, Token};
-pub use machine::Objects;
+pub use machine::{MAX_SNAPSHOT_LAG, Objects};
 pub use map::Map;
 pub use queue::Queue;
 pub use set::Set;

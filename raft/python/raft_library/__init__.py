@@ -14,12 +14,14 @@ The manual is `docs/python.md` in the project's repository.
 """
 
 from ._calls import Call, Method
+from ._dicts import Dict
 from ._errors import Conflict, Error, LeaseExpired, OutcomeUnknown, ResultLost, Stopped, Unavailable
 from ._locks import Hold, Lock
 from ._node import Member, Node, Status, start, start_async
-from ._objects import Counter, Delivery, Dict, Queue
+from ._objects import Counter
+from ._queues import Delivery, Queue
 from ._replicated import Replicated, command, now, on_upgrade, query, version_in_force
-from ._transactions import Transaction
+from ._transactions import Transaction, TransactionDict, TransactionQueue
 from ._values import register
 from ._watches import Change, Watch
 
@@ -44,6 +46,8 @@ __all__ = [
     "Status",
     "Stopped",
     "Transaction",
+    "TransactionDict",
+    "TransactionQueue",
     "Unavailable",
     "Watch",
     "command",

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import math
 import threading
@@ -18,6 +19,9 @@ R = TypeVar("R")
 
 # A blocking call returns to the interpreter this often, in seconds, so that signal handlers run.
 SIGNAL_INTERVAL = 0.05
+
+# Unlike `time.monotonic`, this keeps running while a test freezes the time.
+monotonic = functools.partial(time.clock_gettime, time.CLOCK_MONOTONIC)
 
 
 class _Context(threading.local):
@@ -41,7 +45,7 @@ def refuse_nested_call() -> None:
     if context.time is not None or context.is_in_transaction:
         refuse_inside_method()
         raise RuntimeError(
-            "a transaction must not use a node; use the dictionaries of its argument"
+            "a transaction must not use a node; use the dictionaries and queues of its argument"
         )
 
 
@@ -75,17 +79,20 @@ class Call(Generic[R]):
         Raises:
             TimeoutError: The call has not completed after `timeout` seconds.
         """
-        end = math.inf if timeout is None else time.monotonic() + timeout
-        while not self._pending.wait(min(SIGNAL_INTERVAL, end - time.monotonic())):
+        end = math.inf if timeout is None else monotonic() + timeout
+        while not self._pending.wait(min(SIGNAL_INTERVAL, end - monotonic())):
             refuse_inside_method()
-            if time.monotonic() >= end:
+            if monotonic() >= end:
                 raise TimeoutError(f"no result after {timeout} s")
         return self._unwrap()
 
     def __await__(self) -> Generator[Any, None, R]:
+        yield from self._wait()
+        return self._unwrap()
+
+    def _wait(self) -> Generator[Any, None, None]:
         if not self._pending.wait(0):
             yield from _Waiters.of_running_loop().wait(self._pending)
-        return self._unwrap()
 
     def _unwrap(self) -> R:
         outcome = self._pending.outcome()
@@ -142,6 +149,15 @@ class Taking(Call[R]):
             match self._pending.outcome():
                 case "value", content if (taken := _native.decode(content)) is not None:
                     give_back(taken)
+
+
+class Releasing(Call[R]):
+    """A call that frees a lock or an item. It goes on if its caller is cancelled."""
+
+    __slots__ = ()
+
+    def _abandon(self) -> None:
+        pass
 
 
 class Method(Generic[P, R]):

@@ -1,9 +1,11 @@
 """Tries a new class on the data of an old one, without a cluster."""
 
 import os
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from . import _native
+from ._client import DEFAULTS
+from ._records import Tolerance
 from ._replicated import Replicated, Runner
 
 
@@ -28,4 +30,18 @@ def check_deploy(cls: type[Replicated], data: str | os.PathLike[str]) -> Checked
         AssertionError: The class would be refused or would differ. The message names the attribute
             or field, or the entry and the command.
     """
-    return CheckedDeploy(*_native.check_deploy(Runner(cls), data))
+    version, entries, values = _native.check_deploy(Runner(cls), data)
+    recorded = dict(_native.decode(value) for name, value in values if name == DEFAULTS)
+
+    def decode(value: bytes) -> Any:
+        return _native.decode(value, Tolerance.DEFAULTS, first_default)
+
+    def first_default(field: str, default: Any) -> Any:
+        return decode(recorded[field]) if field in recorded else default
+
+    for name, value in values:
+        try:
+            decode(value)
+        except (TypeError, ValueError) as error:
+            raise AssertionError(f"cannot read a value of {name!r}: {error}") from None
+    return CheckedDeploy(version, entries)

@@ -36,11 +36,17 @@ class ResultLost(Error):
 
 
 class Conflict(Error):
-    """Other writes have kept changing what a transaction had read. It has had no effect."""
+    """Other writes have kept changing what a transaction had read, or have outlasted its snapshot.
+
+    It has had no effect.
+    """
 
 
 class LeaseExpired(Error):
-    """A `with` block has run, but its lease ended, or may have: another holder may overlap."""
+    """A lease has ended, or may have, so another holder may overlap.
+
+    A `with` block that raises this has run. A transaction has had no effect.
+    """
 
 
 def recreate(module: str, name: str, message: str) -> Exception:

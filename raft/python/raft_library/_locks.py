@@ -11,10 +11,19 @@ from dataclasses import dataclass
 from typing import Self, TypeVar
 
 from . import _native
-from ._calls import Call, Taking, checked, refuse_nested_call
+from ._calls import Call, Releasing, Taking, checked, refuse_nested_call
+from ._client import Client
 from ._errors import LeaseExpired, OutcomeUnknown, Stopped, Unavailable
 from ._objects import Object, end_lease, lease_of, operation, timeout_of
-from ._waiting import Wait, awaiting, blocking, complete, finish, procedure
+from ._waiting import (
+    Wait,
+    awaiting,
+    blocking,
+    complete,
+    finish,
+    procedure,
+    wait_despite_cancellations,
+)
 
 R = TypeVar("R")
 
@@ -22,6 +31,8 @@ logger = logging.getLogger("raft_library")
 
 # Seconds before an exclusive task tries again, in which another node may take over.
 _PAUSE = 0.5
+# The exceptions after which it does.
+_OUTAGES = (Unavailable, OutcomeUnknown, LeaseExpired)
 
 
 @dataclass(eq=False)
@@ -43,8 +54,10 @@ class Lock(Object):
     end if the lease ran out, or if the release fails. The lock is not reentrant.
     """
 
-    def __init__(self, node: _native.Node, name: str, lease: float) -> None:
-        super().__init__(node, name)
+    _kind = "Lock"
+
+    def __init__(self, client: Client, name: str, lease: float) -> None:
+        super().__init__(client, name)
         self._lease = lease_of(lease)
         # There is more than one only if threads or tasks share this object, and a lease has ended.
         self._blocks: list[_Block] = []
@@ -66,7 +79,7 @@ class Lock(Object):
     @operation
     def release(self, token: int) -> Call[bool]:
         """Release the lock. Return `False` if the token no longer holds it."""
-        return self._call("LockRelease", checked("token", token, int))
+        return Releasing(self._start("LockRelease", checked("token", token, int)))
 
     def hold(self, timeout: float | None = None) -> "Hold":
         """Return a context manager that acquires the lock, and renews it until the block ends.
@@ -93,7 +106,9 @@ class Lock(Object):
                 raise TimeoutError(f"the lock {self._name!r} is held")
             return token
 
-        return Taking(acquisition, convert, functools.partial(self._node.release, self._name))
+        return Taking(
+            acquisition, convert, functools.partial(self._client.native.release, self._name)
+        )
 
     async def _enter(self, wait: Wait, frame: object) -> int:
         token = await finish(wait, self.acquire.submit())
@@ -133,12 +148,15 @@ class Hold:
 
     def __init__(self, lock: Lock, timeout: float | None) -> None:
         self._lock, self._timeout = lock, timeout
-        self._renewals: Call[None] | None = None  # they complete when the lock is lost
+        self._native: _native.Hold | None = None
+        # Present during the block. They complete when the lock is lost, or the node stops.
+        self._renewals: Call[None] | None = None
 
     @property
     def is_lost(self) -> bool:
         """Whether another node has the lock, or can get it in a moment. Stop the work then."""
-        return self._renewals is None or self._renewals.done()
+        native, renewals = self._native, self._renewals
+        return native is None or renewals is None or native.is_lost() or renewals.done()
 
     @procedure
     async def wait_until_lost(self, wait: Wait, timeout: float | None = None) -> bool:
@@ -165,13 +183,13 @@ class Hold:
             raise RuntimeError("this hold is in use; call hold() for each block")
         refuse_nested_call()
         lock = self._lock
-        acquisition, renewals = lock._node.hold(lock._name, lock._lease, self._timeout)
+        native = _native.Hold(lock._client.native, lock._name, lock._lease, self._timeout)
         try:
-            self.token = await finish(wait, lock._taking(acquisition))
+            self.token = await finish(wait, lock._taking(native.acquisition))
         except BaseException:
-            renewals.abandon()
+            native.renewals.abandon()
             raise
-        self._renewals = Call(renewals)
+        self._native, self._renewals = native, Call(native.renewals)
         return self
 
     async def _exit(self, wait: Wait, raised: type[BaseException] | None) -> None:
@@ -192,8 +210,8 @@ class RunExclusively:
     returns the task's result, or raises its exception, and another node's task begins.
     """
 
-    def __init__(self, node: _native.Node) -> None:
-        self._node = node
+    def __init__(self, client: Client) -> None:
+        self._client = client
 
     def __call__(self, name: str, task: Callable[[Hold], R], /, *, lease: float = 10) -> R:
         """Run a function, which must return soon after `hold.is_lost` has become true."""
@@ -201,7 +219,7 @@ class RunExclusively:
         async def run(hold: Hold) -> R:
             return task(hold)
 
-        return complete(self._repeat(blocking, _sleep, Lock(self._node, name, lease), run))
+        return complete(self._repeat(blocking, _sleep, Lock(self._client, name, lease), run))
 
     async def aio(
         self, name: str, task: Callable[[Hold], Awaitable[R]], /, *, lease: float = 10
@@ -216,12 +234,12 @@ class RunExclusively:
             finally:
                 loss.cancel()
                 work.cancel()
-                await asyncio.wait([work, loss])  # the task must end before the lock is released
+                await wait_despite_cancellations(work, loss)  # only then is the lock released
             if work.cancelled() and hold.is_lost:
                 raise LeaseExpired(f"the lock {name!r} was lost")
             return work.result()
 
-        return await self._repeat(awaiting, asyncio.sleep, Lock(self._node, name, lease), run)
+        return await self._repeat(awaiting, asyncio.sleep, Lock(self._client, name, lease), run)
 
     async def _repeat(
         self,
@@ -235,26 +253,30 @@ class RunExclusively:
             hold = lock.hold()
             try:
                 await hold._enter(wait)
-            except (Unavailable, OutcomeUnknown):
-                await sleep(_PAUSE)
-                continue
-            try:
                 result = await run(hold)
                 if not hold.is_lost:
                     return result
                 why = "its lock was lost"
-            except (Unavailable, OutcomeUnknown, LeaseExpired) as error:
-                why = str(error)
             except Exception as error:
-                # The caller is usually a background task, whose result nobody reads.
-                if not isinstance(error, Stopped):
-                    logger.exception("the task %r has failed, and ends on this node", lock._name)
-                raise
+                if not _consists_of(error, _OUTAGES):
+                    # The caller is usually a background task, whose result nobody reads.
+                    if not _consists_of(error, (Stopped, *_OUTAGES)):
+                        logger.exception(
+                            "the task %r has failed, and ends on this node", lock._name
+                        )
+                    raise
+                why = repr(error)
             finally:
                 with contextlib.suppress(LeaseExpired):
                     await hold._exit(wait, None)
-            logger.warning("the task %r waits for its turn again: %s", lock._name, why)
+            if hold._native:
+                logger.warning("the task %r waits for its turn again: %s", lock._name, why)
             await sleep(_PAUSE)
+
+
+def _consists_of(error: Exception, kinds: tuple[type[Exception], ...]) -> bool:
+    """Return whether an exception is of one of these kinds, or a group of such exceptions."""
+    return ExceptionGroup("", [error]).split(kinds)[1] is None
 
 
 async def _sleep(seconds: float) -> None:

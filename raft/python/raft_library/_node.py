@@ -17,13 +17,16 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar, cast
 
 from . import _fork, _native
 from ._calls import SIGNAL_INTERVAL, Call, Method, refuse_inside_method
+from ._client import Client
+from ._dicts import Dict
 from ._errors import Error
 from ._locks import Lock, RunExclusively
-from ._objects import Counter, Dict, Queue, operation
+from ._objects import Counter, Object, operation
+from ._queues import Queue
 from ._replicated import Declared, Proxy, Replicated, Runner
 from ._transactions import Transact
 from ._values import running_nodes
-from ._waiting import Wait, blocking, procedure
+from ._waiting import Wait, blocking, procedure, wait_despite_cancellations
 from ._watches import QueryWatch, Watch
 
 if TYPE_CHECKING:
@@ -82,7 +85,7 @@ class Node(Generic[T]):
     Attributes:
         call: The commands and queries of the replicated class. Call one as `node.call.book(...)`,
             `await node.call.book.aio(...)` or `node.call.book.submit(...)`.
-        transact: Runs a function as a transaction over the dictionaries.
+        transact: Runs a function as a transaction over the dictionaries and queues.
         run_exclusively: Runs a task on one node at a time.
     """
 
@@ -98,8 +101,9 @@ class Node(Generic[T]):
         self._resources: _fork.Resources | None = None
         self._log_thread = threading.Thread(target=self._forward_logs, name="raft-log", daemon=True)
         self.call = cast(T, Proxy(self._runner, self._send))
-        self.transact = Transact(self._native)
-        self.run_exclusively = RunExclusively(self._native)
+        self._client = Client(self._native)
+        self.transact = Transact(self._client)
+        self.run_exclusively = RunExclusively(self._client)
         running_nodes.add(self)
         try:
             self._log_thread.start()
@@ -120,29 +124,46 @@ class Node(Generic[T]):
 
     def counter(self, name: str) -> Counter:
         """Return the counter with this name."""
-        return Counter(self._native, name)
+        return Counter(self._client, name)
 
     def dict(self, name: str) -> Dict:
         """Return the dictionary with this name."""
-        return Dict(self._native, name)
+        return Dict(self._client, name)
 
     def queue(self, name: str) -> Queue:
         """Return the queue with this name."""
-        return Queue(self._native, name)
+        return Queue(self._client, name)
 
     def lock(self, name: str, *, lease: float) -> Lock:
         """Return the lock with this name, which each acquisition holds for `lease` seconds."""
-        return Lock(self._native, name, lease)
+        return Lock(self._client, name, lease)
+
+    @operation
+    def names(self) -> Call[builtins.dict[str, str]]:
+        """Return the name of each object, with its kind: "counter", "dict", "queue" or "lock".
+
+        Empty dictionaries and queues, counters at zero and free locks do not exist.
+        """
+
+        def convert(rows: list[tuple[str, str]]) -> builtins.dict[str, str]:
+            return {name: "dict" if kind == "Map" else kind.lower() for name, kind in rows}
+
+        return Call(self._client.start("", "Names"), convert)
 
     def watch(self, query: Method[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Watch[R]:
         """Return the results of a query: the present one, and each later one that differs.
 
         Pass a query of the class, or a method that only reads, such as `node.counter("c").get`. It
-        is repeated after every write to the cluster, and results in between may be skipped.
+        is repeated after every write that may change it, and results in between may be skipped.
         """
         if not (isinstance(query, Method) and query._only_reads):
             raise TypeError("expected a method that only reads, as in node.watch(node.call.get)")
-        return QueryWatch(self._native, functools.partial(query.submit, *args, **kwargs))
+        if isinstance(read := getattr(query._submit, "__self__", None), Object):
+            key = inspect.signature(query._submit).bind(*args, **kwargs).arguments.get("key")
+            changes = _native.Subscription.to_object(self._native, read._kind, read._name, key)
+        else:
+            changes = _native.Subscription.to_commands(self._native)
+        return QueryWatch(changes, functools.partial(query.submit, *args, **kwargs))
 
     def status(self) -> Status | None:
         """Return the node's status, or `None` if it has no cluster yet or has stopped."""
@@ -201,7 +222,9 @@ class Node(Generic[T]):
         if wait is blocking:
             self._stop()
         else:
-            await asyncio.to_thread(self._stop)
+            stopping = asyncio.get_running_loop().run_in_executor(None, self._stop)
+            await wait_despite_cancellations(stopping)
+            stopping.result()
 
     def _stop(self) -> None:
         if self not in running_nodes:
@@ -354,13 +377,14 @@ class Starting(Generic[T]):
         return self.__aenter__().__await__()
 
     async def __aenter__(self) -> Node[T]:
-        starting = asyncio.ensure_future(asyncio.to_thread(self._start))
+        starting = asyncio.get_running_loop().run_in_executor(None, self._start)
         try:
-            self._node = await asyncio.shield(starting)
+            await wait_despite_cancellations(starting)
         except asyncio.CancelledError:
             with contextlib.suppress(Exception):  # a node that has not started needs no stop
-                await (await starting).stop.aio()
+                await starting.result().stop.aio()
             raise
+        self._node = starting.result()
         return self._node
 
     async def __aexit__(self, *_: object) -> None:

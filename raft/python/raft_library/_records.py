@@ -7,6 +7,8 @@ import contextlib
 import copy
 import dataclasses
 import enum
+import functools
+import inspect
 import sys
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -18,8 +20,8 @@ ADVICE_ON_LOSS = (
     "its data, name it in the class's REMOVED_FIELDS"
 )
 _ADVICE_ON_VALUES = (
-    "Only a value in which that field holds its default can be read without it, unless the "
-    "class names it in REMOVED_FIELDS"
+    "Only a value in which that field holds its first default can be read without it, unless "
+    "the class names it in REMOVED_FIELDS"
 )
 
 _COLLECTIONS = (list, tuple, dict, set, frozenset)
@@ -37,6 +39,10 @@ class Tolerance(enum.IntEnum):
     EMPTY = 1
     # All. A missing field may also get any value from its factory.
     ANY = 2
+
+
+# Returns the first default of "Class.field", given a default that may become that, or `MISSING`.
+FirstDefault = Callable[[str, Any], Any]
 
 
 class Default(NamedTuple):
@@ -124,8 +130,13 @@ def layout_of(cls: Any, fields: dict[str, Default]) -> _native.Layout:
         has_identity=has_identity,
         # A model also keeps its cached properties there.
         has_dict=not model and cls.__dictoffset__ != 0,
+        caches=[name for name in dir(cls) if _is_cached_property(cls, name)],
         further_fields=_model_parts(tuple(fields)) if model else None,
     )
+
+
+def _is_cached_property(cls: type, name: str) -> bool:
+    return isinstance(inspect.getattr_static(cls, name, None), functools.cached_property)
 
 
 def _model_parts(names: tuple[str, ...]) -> Callable[[Any], list[tuple[str, Any]]]:
@@ -145,11 +156,16 @@ def build(
     stored: dict[str, Any],
     defaults: list[str],
     tolerance: int,
+    first_default: FirstDefault | None,
 ) -> Any:
     """Return an instance with the stored values. `defaults` names those that were their defaults.
 
     `blank` is an instance without fields, to which the values may refer, or else `None`.
     """
+
+    def first(name: str, default: Any) -> Any:
+        return first_default(f"{cls.__name__}.{name}", default) if first_default else default
+
     model, is_lenient = is_model(cls), tolerance == Tolerance.ANY
     if model:
         unset = stored.pop(_UNSET, ())
@@ -162,12 +178,18 @@ def build(
     for name, default in fields.items():
         if name in stored:
             values[name] = stored.pop(name)
+        elif (value := first(name, value_of(default, is_lenient))) is not dataclasses.MISSING:
+            values[name] = value
         else:
-            values[name] = copy.deepcopy(_missing_value(cls, name, default, is_lenient))
+            raise TypeError(
+                f"a stored {cls.__name__} lacks {name}; give that a default that is a constant or "
+                "an empty collection"
+            )
     is_state = tolerance == Tolerance.EMPTY
     for name, value in stored.items():
-        holds_nothing = name in defaults or (is_state and is_empty(value))
-        if name and not (is_lenient or holds_nothing or name in removed_fields(cls)):
+        if not name or is_lenient or (is_state and is_empty(value)) or name in removed_fields(cls):
+            continue
+        if not _is_same(value, first(name, value if name in defaults else dataclasses.MISSING)):
             advice = ADVICE_ON_LOSS if is_state else _ADVICE_ON_VALUES
             raise TypeError(f"this program's {cls.__name__} has no field {name}. {advice}")
     if issubclass(cls, tuple):
@@ -178,38 +200,46 @@ def build(
         if not cls.__pydantic_root_model__:
             allows_extra = cls.model_config.get("extra") == "allow"
             values["__pydantic_extra__"] = extra if extra or allows_extra else None
-            values["__pydantic_private__"] = _private_attributes(cls, private)
+            values["__pydantic_private__"] = _private_attributes(cls, private, first)
     for name, value in values.items():
         object.__setattr__(instance, name, value)
     return instance
 
 
-def _private_attributes(cls: Any, stored: dict[str, Any]) -> dict[str, Any] | None:
+def _private_attributes(
+    cls: Any, stored: dict[str, Any], first: FirstDefault
+) -> dict[str, Any] | None:
     """Add those that a later version has gained, in the order that a new instance has."""
     if all(name in stored for name in cls.__private_attributes__):
         return stored or None
     filled = {}
     for name, attribute in cls.__private_attributes__.items():
         if attribute.default is not sys.modules["pydantic_core"].PydanticUndefined:
-            filled[name] = stored[name] if name in stored else copy.deepcopy(attribute.default)
-        elif attribute.default_factory and name in stored:
-            filled[name] = stored[name]
+            default = Default(attribute.default)
         elif attribute.default_factory:
-            with contextlib.suppress(TypeError):  # it has no value that all nodes would agree on
-                default = Default(factory=attribute.default_factory)
-                filled[name] = _missing_value(cls, name, default, is_lenient=False)
+            default = Default(factory=attribute.default_factory)
+        else:
+            continue
+        value = stored[name] if name in stored else first(name, value_of(default, is_lenient=False))
+        if value is not dataclasses.MISSING:
+            filled[name] = value
     return filled | stored
 
 
-def _missing_value(cls: type, name: str, default: Default, is_lenient: bool) -> Any:
+def value_of(default: Default, is_lenient: bool) -> Any:
+    """Return a new value for a field that is not stored, or `MISSING` if there is none."""
     if default.constant is not dataclasses.MISSING:
-        return default.constant
+        return copy.deepcopy(default.constant)
     if default.factory is not None:
-        value = default.factory()
-        # Anything else, such as a new id, could differ at each start and on each node.
-        if is_lenient or (isinstance(value, _COLLECTIONS) and not value):
-            return value
-    raise TypeError(
-        f"a stored {cls.__name__} lacks {name}; give that a default that is a constant or "
-        "an empty collection"
-    )
+        with contextlib.suppress(TypeError):  # a factory of pydantic may need an argument
+            value = default.factory()
+            # Anything else, such as a new id, could differ at each start and on each node.
+            if is_lenient or (isinstance(value, _COLLECTIONS) and not value):
+                return copy.deepcopy(value)
+    return dataclasses.MISSING
+
+
+def _is_same(value: object, default: object) -> bool:
+    # Validation turns the default of `discount: float = 0` into a float.
+    is_widened = type(value) is float and type(default) is int
+    return value is default or ((is_widened or type(value) is type(default)) and value == default)

@@ -4,6 +4,7 @@ Nodes compare a text only up to its first tab, since their time zone databases m
 """
 
 import contextlib
+import functools
 import zoneinfo
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta, timezone, tzinfo
@@ -22,6 +23,28 @@ class Codec(NamedTuple):
     read: Callable[[str], Any]
 
 
+class _StoredZone(tzinfo):
+    """Stands in for a zone that this host lacks or has other rules for, so that it is written back."""
+
+    def __init__(self, key: str, offset: timedelta | None) -> None:
+        self.key, self._offset = key, offset
+
+    def __getinitargs__(self) -> tuple[str, timedelta | None]:
+        return self.key, self._offset
+
+    def __repr__(self) -> str:
+        return self.key
+
+    def utcoffset(self, _: datetime | None) -> timedelta | None:
+        return self._offset
+
+    def dst(self, _: datetime | None) -> timedelta:
+        return timedelta()
+
+    def tzname(self, _: datetime | None) -> str:
+        return self.key
+
+
 def _write_moment(value: datetime | time, is_in_state: bool) -> str:
     """Return the ISO form with the UTC offset, and then the fold and the zone if they matter."""
     zone = _describe_zone(value.tzinfo, is_in_state)
@@ -31,7 +54,7 @@ def _write_moment(value: datetime | time, is_in_state: bool) -> str:
 def _describe_zone(zone: tzinfo | None, is_in_state: bool) -> str:
     if zone is None:
         return ""
-    if isinstance(zone, zoneinfo.ZoneInfo) and zone.key:
+    if isinstance(zone, zoneinfo.ZoneInfo | _StoredZone) and zone.key:
         return f"z{zone.key}"
     if zone.utcoffset(None) is None and is_in_state:
         raise TypeError(
@@ -58,6 +81,7 @@ def _read_moment(cls: type[Moment], text: str) -> Moment:
             # The stored offset is binding, if this host has other rules for the zone.
             if zoned.utcoffset() == offset:
                 return zoned
+        return value.replace(tzinfo=_StoredZone(name, offset))
     return value if offset is None or not kind else value.replace(tzinfo=timezone(offset, name))
 
 
@@ -77,9 +101,10 @@ def _read_duration(text: str) -> timedelta:
 
 _MICROSECOND = timedelta(microseconds=1)
 
+# The readers are bound to their classes now, since freezegun replaces the names in this module.
 CODECS: dict[type, Codec] = {
-    datetime: Codec(8, _write_moment, lambda text: _read_moment(datetime, text)),
-    time: Codec(9, _write_moment, lambda text: _read_moment(time, text)),
+    datetime: Codec(8, _write_moment, functools.partial(_read_moment, datetime)),
+    time: Codec(9, _write_moment, functools.partial(_read_moment, time)),
     date: Codec(10, lambda value, _: value.isoformat(), date.fromisoformat),
     timedelta: Codec(11, lambda value, _: str(value // _MICROSECOND), _read_duration),
     # The case of the exponent's letter depends on the thread's context.

@@ -1,5 +1,5 @@
-"""The types that can be replicated. The extension's codec uses the three tables, and the last three
-functions.
+"""The types that can be replicated. The extension's codec uses the three tables, and the functions
+from `explain_refusal` on.
 """
 
 import collections
@@ -10,12 +10,15 @@ import functools
 import operator
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 from . import _native, _records, _scalars
 
 T = TypeVar("T")
+
+# The types whose values can neither change nor contain others.
+IMMUTABLE = frozenset({type(None), bool, int, float, str, bytes, *_scalars.CODECS})
 
 # How each type is written: by its layout, or as an extension with the text that a function returns.
 encoders: dict[type, _native.Layout | tuple[int, Callable[[Any, bool], str]]] = {
@@ -115,19 +118,35 @@ def _read_member(text: str) -> enum.Enum:
 parsers[_scalars.ENUM_EXTENSION] = _read_member
 
 
+def encode_stored(value: object, name: str, refuses_sets: bool = False) -> bytes:
+    """Encode a value for storage."""
+    # With its defaults marked, an older release can read a class that has gained a field.
+    return _native.encode(
+        value, name, marks_defaults=True, refuses_sets=refuses_sets, keeps_shared=True
+    )
+
+
 def encode_readable(value: object, name: str, refuses_sets: bool = False) -> bytes:
     """Encode a value that is about to be stored, and fail now if no node could read it back."""
-    # With its defaults marked, an older release can read a class that has gained a field.
-    encoded = _native.encode(value, name, marks_defaults=True, refuses_sets=refuses_sets)
+    encoded = encode_stored(value, name, refuses_sets)
     _native.decode(encoded)
     return encoded
 
 
 def attributes_of(cls: type) -> tuple[str, ...]:
     """Return the attributes that hold an instance's data, or none unless the class is registered."""
-    if cls in _fields and _records.is_model(cls):
+    if cls not in _fields:
+        return ()
+    if _records.is_model(cls):
         return "__dict__", "__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__"
-    return tuple(_fields.get(cls, ()))
+    return "__dict__", *_fields[cls]
+
+
+def all_defaults() -> Iterator[tuple[str, Any]]:
+    """Yield the name of each registered field, and the value that fills it in or else `MISSING`."""
+    for name, cls in list(_classes.items()):
+        for field, default in _fields.get(cls, {}).items():
+            yield f"{name}.{field}", _records.value_of(default, is_lenient=False)
 
 
 def explain_refusal(value: object) -> str:
@@ -167,6 +186,16 @@ def approximate_encoder(cls: type) -> object:
     return lambda _: cls.__name__
 
 
-def fill(cls: type, blank: Any, stored: dict[str, Any], marks: list[str], tolerance: int) -> Any:
+@functools.cache
+def stand_in_encoder(cls: type) -> object:
+    """Return the encoder for a class that a tool such as freezegun has put in place of a date type.
+
+    Such a class counts the plain values as its instances, so its values come back as they were.
+    """
+    base: Any = next((each for each in cls.__mro__ if each in _scalars.CODECS), None)
+    return encoders[base] if hasattr(base, "min") and isinstance(base.min, cls) else None
+
+
+def fill(cls: type, blank: Any, stored: dict[str, Any], *options: Any) -> Any:
     """Return an instance of a registered class with the stored fields."""
-    return _records.build(cls, _fields[cls], blank, stored, marks, tolerance)
+    return _records.build(cls, _fields[cls], blank, stored, *options)

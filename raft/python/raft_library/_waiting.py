@@ -38,6 +38,18 @@ async def finish(wait: Wait, call: Call[R]) -> R:
         call._abandon()
 
 
+async def wait_despite_cancellations(*futures: asyncio.Future[Any]) -> None:
+    """Wait until all are done, and only then pass on a cancellation. AnyIO repeats its own."""
+    cancellation = None
+    while not all(future.done() for future in futures):
+        try:
+            await asyncio.wait(futures)
+        except asyncio.CancelledError as error:
+            cancellation = error
+    if cancellation:
+        raise cancellation
+
+
 def complete(coroutine: Coroutine[Any, Any, R]) -> R:
     """Run a coroutine that only waits with `blocking`."""
     try:
@@ -45,6 +57,11 @@ def complete(coroutine: Coroutine[Any, Any, R]) -> R:
     except StopIteration as end:
         result: R = end.value
         return result
+    except RuntimeError as error:
+        # Python replaces a StopIteration that leaves a coroutine, which a blocking caller cannot know.
+        if isinstance(error.__cause__, StopIteration) and str(error).startswith("coroutine raised"):
+            raise error.__cause__ from None
+        raise
     raise AssertionError("a blocking operation has suspended itself")
 
 

@@ -3,13 +3,13 @@
 import collections
 import contextlib
 import math
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, Self, TypeVar
 
 from . import _native
-from ._calls import Call, refuse_nested_call
+from ._calls import Call, monotonic, refuse_nested_call
+from ._client import Client
 from ._errors import Stopped, Unavailable
 from ._waiting import Wait, procedure
 
@@ -37,9 +37,9 @@ class Watch(Generic[R]):
     It continues across failovers, and ends when it is closed or its node stops.
     """
 
-    def __init__(self, node: _native.Node, name: str | None) -> None:
+    def __init__(self, subscription: _native.Subscription) -> None:
         refuse_nested_call()
-        self._subscription: _native.Subscription | None = _native.Subscription(node, name)
+        self._subscription: _native.Subscription | None = subscription
         # It outlasts a timeout or a cancellation, so that those lose no notification.
         self._call: Call[Any] | None = None
 
@@ -88,7 +88,7 @@ class Watch(Generic[R]):
 
     @procedure
     async def _get(self, wait: Wait, timeout: float | None) -> Any:
-        end = math.inf if timeout is None else time.monotonic() + timeout
+        end = math.inf if timeout is None else monotonic() + timeout
         while not self._has_notification():
             if self._call is None and (subscription := self._subscription):
                 self._call = self._next_call(subscription)
@@ -96,7 +96,7 @@ class Watch(Generic[R]):
                 self.close()
                 raise Stopped("the watch is closed")
             with contextlib.suppress(Exception):
-                await wait(call, None if timeout is None else end - time.monotonic())
+                await wait(call, None if timeout is None else end - monotonic())
             if not call.done():
                 raise TimeoutError(f"no change for {timeout} s")
             self._call = None
@@ -119,8 +119,9 @@ class Watch(Generic[R]):
 class DictWatch(Watch[Change]):
     """The changes of a dictionary."""
 
-    def __init__(self, node: _native.Node, name: str) -> None:
-        super().__init__(node, name)
+    def __init__(self, client: Client, name: str) -> None:
+        super().__init__(_native.Subscription.to_entries(client.native, name))
+        self._client = client
         self._rows = collections.deque[tuple[str | None, bytes | None]]()
 
     def _on_completed(self, call: Call[Any]) -> None:
@@ -133,16 +134,16 @@ class DictWatch(Watch[Change]):
         key, value = self._rows.popleft()
         if key is None:
             return Change("reset")
-        return (
-            Change("deleted", key) if value is None else Change("set", key, _native.decode(value))
-        )
+        if value is None:
+            return Change("deleted", key)
+        return Change("set", key, self._client.decode(value))
 
 
 class QueryWatch(Watch[R]):
-    """The results of a query, which is repeated after the node has applied commands."""
+    """The results of a query, which is repeated whenever they may have changed."""
 
-    def __init__(self, node: _native.Node, submit: Callable[[], Call[R]]) -> None:
-        super().__init__(node, None)
+    def __init__(self, subscription: _native.Subscription, submit: Callable[[], Call[R]]) -> None:
+        super().__init__(subscription)
         self._submit = submit
         self._must_query = False  # the subscription begins with a reset
         self._last: bytes | None = None
@@ -158,7 +159,11 @@ class QueryWatch(Watch[R]):
         except Unavailable:
             self._must_query = True
             return
-        if was_query and (encoded := _native.encode(result, "result")) != self._last:
+        if (
+            was_query
+            and (encoded := _native.encode_state({"result": result}, approximates=True))
+            != self._last
+        ):
             self._last = encoded
             self._results.append(result)
 

@@ -168,17 +168,7 @@ impl Sender {
         let (queue, id) = (VecDeque::new(), RandomState::new().hash_one(Instant::now()));
         let (in_flight, call_times) = (shared.in_flight.clone(), shared.call_times.clone());
         tokio::spawn(
-            Sender {
-                kind,
-                node,
-                in_flight,
-                call_times,
-                arrivals,
-                queue,
-                id,
-                session: None,
-            }
-            .run(),
+            Sender { kind, node, in_flight, call_times, arrivals, queue, id, session: None }.run(),
         );
         requests
     }
@@ -324,10 +314,7 @@ impl Sender {
         let Flight { requests, own } = lock(&self.in_flight.0).remove(&self.id).unwrap_or_default();
         let (mut leaders, mut own) = (reply.into_iter(), own.into_iter().filter(|_| trusts_own));
         for request in requests {
-            request.promise.fulfill(results::choose(
-                leaders.next().flatten(),
-                own.next(),
-            ));
+            request.promise.fulfill(results::choose(leaders.next().flatten(), own.next()));
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod calls;
 mod clock;
+mod holds;
 mod logs;
 mod machine;
 mod node;
@@ -24,6 +25,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 mod _native {
     #[pymodule_export]
     use crate::{
+        holds::Hold,
         node::{Node, check_deploy},
         pending::{Inbox, Pending},
         transactions::Transaction,

@@ -10,8 +10,10 @@ use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use raft::batteries::Objects;
-use raft::untyped::hooks::{Hosting, Replies, StateDigestSteps, Scheduling, Versioned, apply_and_record};
 use raft::untyped::digests::{Digest, StateSummary};
+use raft::untyped::hooks::{
+    Hosting, Replies, Scheduling, StateDigestSteps, Versioned, apply_and_record,
+};
 use raft::{At, Chunks, DigestSteps, Level, LogIndex, LogTime, StateMachine, Unreadable, Upgrade};
 
 use crate::calls::{Batch, Call, CallTimes, InFlight};
@@ -39,32 +41,15 @@ pub struct Shared {
     pub in_flight: InFlight,
     pub call_times: CallTimes,
     pub watchdog: Watchdog,
-    /// The batteries of the state machine that currently applies the log.
-    pub objects: Mutex<Weak<Mutex<Objects>>>,
-    /// For `check_deploy`, which reads those batteries after the state machine is gone.
+    /// For `check_deploy`, which reads the batteries after the state machine is gone.
     pub retained_objects: Option<Mutex<Arc<Mutex<Objects>>>>,
 }
 
 impl Shared {
     pub fn new(py: Python<'_>, runner: Py<PyAny>) -> PyResult<Shared> {
         let version = runner.bind(py).getattr("cls")?.getattr("_raft_version")?.extract()?;
-        let (in_flight, call_times, watchdog, objects) = Default::default();
-        Ok(Shared {
-            runner,
-            version,
-            in_flight,
-            call_times,
-            watchdog,
-            objects,
-            retained_objects: None,
-        })
-    }
-
-    /// Answers a query of the batteries on the caller's thread, once a machine has applied an entry.
-    pub fn query_objects(&self, query: &[u8]) -> Option<Vec<u8>> {
-        let (objects, mut reply) = (lock(&self.objects).upgrade()?, Vec::new());
-        lock(&objects).query(query, &mut reply);
-        Some(reply)
+        let (in_flight, call_times, watchdog) = Default::default();
+        Ok(Shared { runner, version, in_flight, call_times, watchdog, retained_objects: None })
     }
 }
 
@@ -163,9 +148,8 @@ impl Machine {
         (self.clock.read(time) as f64 / 1e6, version)
     }
 
-    /// Makes transactions read from this state machine, instead of the one that it has replaced.
+    /// Makes `check_deploy` read from this state machine, instead of the one that it has replaced.
     fn publish_objects(&self) {
-        *lock(&self.shared.objects) = Arc::downgrade(&self.objects);
         if let Some(retained) = &self.shared.retained_objects {
             *lock(retained) = Arc::clone(&self.objects);
         }
@@ -403,7 +387,8 @@ impl Versioned for Machine {
         let state = known.get().is_none().then(|| self.encode_state().unwrap_or_else(approximate));
         let objects = lock(&self.objects).deep_digest();
         Some(Box::new(iter::once_with(move || {
-            let mut whole = known.get_or_init(|| digest::of_state(&state.unwrap_or_default())).clone();
+            let mut whole =
+                known.get_or_init(|| digest::of_state(&state.unwrap_or_default())).clone();
             if !whole.digest.is_missing() {
                 let batteries = Digest::opaque(0, objects.fold(0, u64::wrapping_add));
                 whole.add_field("the dictionaries, queues and locks", batteries);

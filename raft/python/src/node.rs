@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use pyo3::exceptions::{PyAssertionError, PyValueError};
 use pyo3::prelude::*;
-use raft::batteries::{Batteries, Hold, Token};
+use pyo3::types::PyBytes;
+use raft::batteries::{Batteries, Token};
 use raft::{Builder, Handle, Role, Untyped};
 use tokio::runtime::Runtime;
+use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::sync::{Notify, oneshot};
 
 use crate::calls::{self, Call, Kind, MAX_CALL, Request, Sender};
 use crate::machine::{Machine, Shared};
-use crate::objects::{Operation, duration, outcome};
+use crate::objects::{Operation, duration, read_receipt};
 use crate::pending::{Failure, OperationOutcome, Owner, Pending, Promise, Stopped};
-use crate::values;
 use crate::{lock, logs};
 
 /// Upper limit for timeouts, which keeps deadlines within the range of `Instant`.
@@ -72,23 +72,28 @@ fn builder(py: Python<'_>, shared: &Arc<Shared>) -> PyResult<Builder<Untyped>> {
     Ok(builder.version(version).oldest_version(class.getattr("_raft_oldest_version")?.extract()?))
 }
 
-/// Runs the runner's class on stored data, and returns the version that is in force there.
+/// The name of a dictionary or a queue, and one of its values.
+type StoredValue<'py> = (String, Bound<'py, PyBytes>);
+
+/// Runs the runner's class on stored data. Returns the version that is in force there, the number
+/// of compared entries, and the values of all dictionaries and queues.
 #[pyfunction]
-pub fn check_deploy(py: Python<'_>, runner: Py<PyAny>, data: PathBuf) -> PyResult<(u32, u64)> {
+pub fn check_deploy(
+    py: Python<'_>,
+    runner: Py<PyAny>,
+    data: PathBuf,
+) -> PyResult<(u32, u64, Vec<StoredValue<'_>>)> {
     let shared = Shared { retained_objects: Some(Mutex::default()), ..Shared::new(py, runner)? };
     let shared = Arc::new(shared);
     let builder = builder(py, &shared)?;
     let checked = py.detach(|| raft::testing::check_deploy(builder, data));
     let checked = checked.map_err(|error| PyAssertionError::new_err(error.to_string()))?;
     let stored = shared.retained_objects.iter().flat_map(|it| lock(&lock(it)).values::<Bytes>());
-    for (name, value) in stored {
-        let value = value.map_err(|error| PyValueError::new_err(error.to_string()))?;
-        values::decode(py, &value, 0).map_err(|error| {
-            let why = error.value(py);
-            PyAssertionError::new_err(format!("cannot read a value of {name:?}: {why}"))
-        })?;
-    }
-    Ok((checked.stored_version, checked.compared_entries))
+    let values = stored.map(|(name, value)| match value {
+        Ok(value) => Ok((name, PyBytes::new(py, &value))),
+        Err(error) => Err(PyValueError::new_err(error.to_string())),
+    });
+    Ok((checked.stored_version, checked.compared_entries, values.collect::<PyResult<_>>()?))
 }
 
 /// The handles that exist once the library's node has started.
@@ -118,13 +123,8 @@ impl State {
                 return OperationOutcome::of(&());
             }
         };
-        // Use direct reads: a transaction's function cannot await, so waiting for the node would
-        // stall its event loop.
-        let shared = Arc::clone(&self.shared);
-        let batteries =
-            Batteries::new(&handle).with_direct_reads(move |query| shared.query_objects(query));
         self.started.get_or_init(|| Started {
-            batteries: batteries.with_patience(self.timeout),
+            batteries: Batteries::new(&handle).with_patience(self.timeout),
             senders: [Kind::Command, Kind::Query, Kind::StaleQuery]
                 .map(|kind| Sender::spawn(kind, handle.clone(), &self.shared)),
             handle: handle.clone(),
@@ -219,26 +219,10 @@ impl Node {
         started.map_err(|error| PyValueError::new_err(error.to_string()))
     }
 
-    /// Acquires a lock, and renews it from then on, however late Python reads the token. The first
-    /// call completes with that token, and the second when the lock may be lost.
-    fn hold(&self, name: &str, lease: f64, timeout: Option<f64>) -> PyResult<(Pending, Pending)> {
-        let (lock, (sender, receiver)) = (self.batteries()?.lock(name), oneshot::channel::<Hold>());
-        let renewals = self.operate_with(true, async move {
-            if let Ok(mut hold) = receiver.await {
-                hold.renew_until_lost().await;
-            }
-            OperationOutcome::of(&())
-        })?;
-        let acquisition = self.operate_with(true, async move {
-            let timeout = timeout.map_or(Duration::MAX, duration);
-            let hold = lock.hold_within(duration(lease), timeout).await;
-            outcome(hold.map(|hold| {
-                let token = hold.as_ref()?.token();
-                drop(sender.send(hold?)); // if the caller has given up, it releases the token
-                Some(token)
-            }))
-        })?;
-        Ok((acquisition, renewals))
+    /// Starts to undo the lease of an item.
+    fn give_back(&self, name: &str, receipt: &[u8]) -> PyResult<()> {
+        self.batteries()?.queue::<Bytes>(name).give_back(read_receipt(receipt)?);
+        Ok(())
     }
 
     /// Starts to release a lock.
@@ -339,13 +323,6 @@ impl Node {
 
     pub fn batteries(&self) -> PyResult<&Batteries> {
         Ok(&self.started()?.batteries)
-    }
-
-    /// Returns the runtime in which a Python thread can wait for the library.
-    pub fn executor(&self) -> PyResult<tokio::runtime::Handle> {
-        self.owner.check()?;
-        let executor = lock(&self.runtime).as_ref().map(|runtime| runtime.handle().clone());
-        executor.ok_or_else(|| Stopped::new_err("the node has stopped"))
     }
 
     /// Starts an operation of the batteries.

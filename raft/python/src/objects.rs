@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::batteries::{Batteries, Error, Lock, Map, Queue, Receipt, Token};
+use pyo3::exceptions::PyValueError;
+use pyo3::prelude::*;
+use raft::batteries::{Batteries, Error, Lock, Queue, Receipt, Token};
 use serde::{Deserialize, Serialize};
 
 use crate::pack;
@@ -14,6 +16,8 @@ use crate::pending::{Failure, OperationOutcome};
 /// Times are in seconds, and a timeout of `None` has no limit.
 #[derive(Deserialize)]
 pub enum Operation {
+    /// Lists all objects, whatever name it is given.
+    Names([(); 0]),
     CounterAdd([i64; 1]),
     CounterGet([(); 0]),
     DictGet([String; 1]),
@@ -22,18 +26,14 @@ pub enum Operation {
     DictDelete([String; 1]),
     DictContains([String; 1]),
     DictClear([(); 0]),
-    DictItems([(); 0]),
-    DictKeys([(); 0]),
-    /// Returns a list of one key, or of none.
-    DictAnyKey([(); 0]),
     DictSize([(); 0]),
     QueuePut([Bytes; 1]),
     QueueGet([Option<f64>; 1]),
     /// Leases an item. Contains the lease and the timeout.
     QueueTake(f64, Option<f64>),
-    /// Acknowledges an item. Contains the receipt that [`QueueTake`](Operation::QueueTake)
-    /// returned.
-    QueueAcknowledge([Bytes; 1]),
+    QueueAcknowledge([PackedReceipt; 1]),
+    QueueRelease([PackedReceipt; 1]),
+    QueueExtend(PackedReceipt, f64),
     QueueSize([(); 0]),
     /// Acquires the lock. Contains the lease and the timeout.
     LockAcquire(f64, Option<f64>),
@@ -41,19 +41,25 @@ pub enum Operation {
     LockRelease([Token; 1]),
 }
 
+/// A receipt as [`QueueTake`](Operation::QueueTake) has returned it.
+#[derive(Deserialize)]
+#[serde(try_from = "Bytes")]
+pub struct PackedReceipt(Receipt);
+
+impl TryFrom<Bytes> for PackedReceipt {
+    type Error = PyErr;
+
+    fn try_from(bytes: Bytes) -> PyResult<PackedReceipt> {
+        read_receipt(&bytes).map(PackedReceipt)
+    }
+}
+
 impl Operation {
     pub fn writes(&self) -> bool {
         use Operation::*;
         !matches!(
             self,
-            CounterGet(_)
-                | DictGet(_)
-                | DictContains(_)
-                | DictItems(_)
-                | DictKeys(_)
-                | DictAnyKey(_)
-                | DictSize(_)
-                | QueueSize(_)
+            CounterGet(_) | DictGet(_) | DictContains(_) | Names(_) | DictSize(_) | QueueSize(_)
         )
     }
 
@@ -62,6 +68,7 @@ impl Operation {
         let map = || batteries.map::<String, Bytes>(name);
         let queue = || -> Queue<Bytes> { batteries.queue(name) };
         match self {
+            Names([]) => outcome(batteries.names().await),
             CounterAdd([amount]) => outcome(batteries.counter(name).add(amount).await),
             CounterGet([]) => outcome(batteries.counter(name).get().await),
             DictGet([key]) => outcome(map().get(&key).await),
@@ -70,14 +77,6 @@ impl Operation {
             DictDelete([key]) => outcome(map().remove(&key).await),
             DictContains([key]) => outcome(map().contains_key(&key).await),
             DictClear([]) => outcome(map().clear().await),
-            DictItems([]) => outcome(items(&map(), |item| item).await),
-            DictKeys([]) => outcome(items(&map(), |(key, _)| key).await),
-            DictAnyKey([]) => {
-                let page = map().page(None).await;
-                outcome(
-                    page.map(|page| Vec::from_iter(page.into_iter().map(|(key, _)| key).take(1))),
-                )
-            }
             DictSize([]) => outcome(map().len().await),
             QueuePut([item]) => outcome(queue().push(&item).await.map(drop)),
             QueueGet([timeout]) => {
@@ -86,14 +85,19 @@ impl Operation {
             QueueTake(lease, timeout) => {
                 let taken =
                     queue().take(duration(lease), timeout.map_or(Duration::MAX, duration)).await;
-                outcome(
-                    taken.map(|it| it.map(|(item, receipt)| (item, Bytes::from(pack(&receipt))))),
-                )
+                outcome(taken.map(|it| {
+                    it.map(|(item, receipt)| {
+                        (item, Bytes::from(pack(&receipt)), receipt.attempts())
+                    })
+                }))
             }
-            QueueAcknowledge([receipt]) => match rmp_serde::from_slice::<Receipt>(&receipt) {
-                Ok(receipt) => outcome(queue().acknowledge(receipt).await),
-                Err(error) => OperationOutcome::Failed(Failure::Value, error.to_string()),
-            },
+            QueueAcknowledge([PackedReceipt(receipt)]) => {
+                outcome(queue().acknowledge(receipt).await)
+            }
+            QueueRelease([PackedReceipt(receipt)]) => outcome(queue().release(receipt).await),
+            QueueExtend(PackedReceipt(receipt), lease) => {
+                outcome(queue().extend(receipt, duration(lease)).await)
+            }
             QueueSize([]) => outcome(queue().len().await),
             LockAcquire(lease, timeout) => {
                 outcome(acquire(&batteries.lock(name), duration(lease), timeout).await)
@@ -111,21 +115,8 @@ pub fn duration(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX)
 }
 
-/// Reads all entries of a map, and returns the sorted results of applying `part` to each.
-async fn items<T: Ord>(
-    map: &Map<String, Bytes>,
-    part: fn((String, Bytes)) -> T,
-) -> Result<Vec<T>, Error> {
-    let (mut items, mut last) = (Vec::new(), None);
-    loop {
-        let page = map.page(last.as_ref()).await?;
-        let Some((key, _)) = page.last() else {
-            items.sort_unstable(); // the map orders encoded keys, so shorter ones come first
-            return Ok(items);
-        };
-        last = Some(key.clone());
-        items.extend(page.into_iter().map(part));
-    }
+pub fn read_receipt(receipt: &[u8]) -> PyResult<Receipt> {
+    rmp_serde::from_slice(receipt).map_err(|error| PyValueError::new_err(error.to_string()))
 }
 
 async fn acquire(
@@ -158,7 +149,8 @@ pub fn failure(error: Error) -> (Failure, String) {
             Failure::Value
         }
         Error::Overflow => Failure::Overflow,
-        Error::Conflict => Failure::Conflict,
+        Error::Conflict | Error::SnapshotExpired => Failure::Conflict,
+        Error::LeaseEnded(_) => Failure::LeaseExpired,
         _ => Failure::Other,
     };
     (failure, error.to_string())

@@ -45,6 +45,7 @@ pub enum Failure {
     Value,
     Overflow,
     Conflict,
+    LeaseExpired,
 }
 
 impl Failure {
@@ -60,6 +61,7 @@ impl Failure {
             Failure::Value => "ValueError",
             Failure::Overflow => "OverflowError",
             Failure::Conflict => "Conflict",
+            Failure::LeaseExpired => "LeaseExpired",
         }
     }
 

@@ -38,7 +38,9 @@ impl Computed {
                 let decode = |recorded: &[u8]| Some(digest::of_result(&adapt_result(recorded)?));
                 outcome.add(bytes, || digest::of_result(bytes), decode);
             }
-            Computed::Raised(_, text) => outcome.add_bytes(&[RAISED, class_of(text).as_bytes()].concat()),
+            Computed::Raised(_, text) => {
+                outcome.add_bytes(&[RAISED, class_of(text).as_bytes()].concat())
+            }
             Computed::Refused(_) => {}
         }
     }
@@ -85,10 +87,7 @@ pub fn is_exception(result: &Bytes) -> bool {
 
 /// Chooses the caller's outcome from the leader's result and the local replica's. If there is no
 /// result from the leader, the local one must have been verified.
-pub fn choose(
-    leaders: Option<Bytes>,
-    own: Option<Computed>,
-) -> OperationOutcome {
+pub fn choose(leaders: Option<Bytes>, own: Option<Computed>) -> OperationOutcome {
     let Some(leaders) = leaders else {
         let why = "the command was applied, but this node has stopped or received a snapshot \
                    before it learned the result or the exception";

@@ -1,6 +1,8 @@
 //! The library's transactions, for `_transactions.py`. Keys are text, and values are encoded.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use pyo3::prelude::*;
@@ -8,11 +10,12 @@ use pyo3::types::PyBytes;
 use raft::batteries::{self, Batteries, Error, Map};
 use tokio::sync::Mutex;
 
+use crate::holds::Hold;
 use crate::node::Node;
-use crate::objects::{failure, outcome};
+use crate::objects::{failure, outcome, read_receipt};
 use crate::pending::Pending;
 
-/// A transaction. Its reads block the caller, but only for the time that the local replica takes.
+/// A transaction. Only its beginning and its commit wait for anything.
 #[pyclass(frozen)]
 pub struct Transaction {
     node: Py<Node>,
@@ -35,16 +38,27 @@ impl Transaction {
             .operate_with(false, async move { outcome(inner.lock().await.begin().await) })
     }
 
-    /// Completes with whether the attempt has met no conflict.
-    fn commit(&self, keeps_writes: bool) -> PyResult<Pending> {
+    fn discard(&self) {
+        self.inner.blocking_lock().discard();
+    }
+
+    /// Returns a call that completes with whether the attempt has met no conflict, or `None` if
+    /// there is nothing to commit.
+    fn commit(&self) -> PyResult<Option<Pending>> {
+        if !self.inner.blocking_lock().needs_commit() {
+            return Ok(None);
+        }
         let inner = Arc::clone(&self.inner);
-        self.node.get().operate_with(keeps_writes, async move {
-            let mut inner = inner.lock().await;
-            if !keeps_writes {
-                inner.discard_writes();
-            }
-            outcome(inner.commit().await)
-        })
+        let commit = async move { outcome(inner.lock().await.commit().await) };
+        self.node.get().operate_with(true, commit).map(Some)
+    }
+
+    /// Frees the snapshot and the turn, although a traceback may still refer to this transaction.
+    fn close(&self, py: Python<'_>) {
+        // An abandoned step holds the lock only until its task is dropped.
+        let inner = self.inner.try_lock();
+        let mut inner = inner.unwrap_or_else(|_| py.detach(|| self.inner.blocking_lock()));
+        *inner = self.batteries.transaction();
     }
 
     fn get<'py>(
@@ -53,27 +67,35 @@ impl Transaction {
         name: &str,
         key: &str,
     ) -> PyResult<Option<Bound<'py, PyBytes>>> {
-        let value = self.read(py, name, async |inner, map| inner.get(map, key).await)?;
+        let value = at_once(py, self.inner.blocking_lock().get(&self.map(name), key))?;
         Ok(value.map(|value| PyBytes::new(py, &value)))
     }
 
     fn size(&self, py: Python<'_>, name: &str) -> PyResult<u64> {
-        self.read(py, name, async |inner, map| inner.len(map).await)
+        at_once(py, self.inner.blocking_lock().len(&self.map(name)))
     }
 
-    fn items<'py>(
+    fn scan<'py>(
         &self,
         py: Python<'py>,
         name: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
     ) -> PyResult<Vec<(String, Bound<'py, PyBytes>)>> {
-        let items = self.read(py, name, async |inner, map| inner.entries(map).await)?;
-        Ok(items.into_iter().map(|(key, value)| (key, PyBytes::new(py, &value))).collect())
+        let page =
+            at_once(py, self.inner.blocking_lock().scan(&self.map(name), prefix, after, limit))?;
+        Ok(page.into_iter().map(|(key, value)| (key, PyBytes::new(py, &value))).collect())
     }
 
-    /// Lets the next transaction have its turn, although a traceback may still refer to this one.
-    fn close(&self, py: Python<'_>) {
-        // An abandoned step holds the lock only until its task is dropped.
-        py.detach(|| *self.inner.blocking_lock() = self.batteries.transaction());
+    fn scan_keys(
+        &self,
+        py: Python<'_>,
+        name: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> PyResult<Vec<String>> {
+        at_once(py, self.inner.blocking_lock().scan_keys(&self.map(name), "", after, limit))
     }
 
     /// Sets a key, or removes it.
@@ -85,26 +107,36 @@ impl Transaction {
         };
         written.map_err(|error| raise(py, error))
     }
+
+    fn put(&self, py: Python<'_>, name: &str, item: &[u8]) -> PyResult<()> {
+        let (queue, item) = (self.batteries.queue::<Bytes>(name), Bytes::copy_from_slice(item));
+        self.inner.blocking_lock().push(&queue, &item).map_err(|error| raise(py, error))
+    }
+
+    fn acknowledge(&self, name: &str, receipt: &[u8]) -> PyResult<()> {
+        let queue = self.batteries.queue::<Bytes>(name);
+        self.inner.blocking_lock().acknowledge(&queue, read_receipt(receipt)?);
+        Ok(())
+    }
+
+    fn require(&self, hold: &Hold) -> PyResult<()> {
+        self.inner.blocking_lock().require(hold.acquired()?);
+        Ok(())
+    }
 }
 
 impl Transaction {
     fn map(&self, name: &str) -> Map<String, Bytes> {
         self.batteries.map(name)
     }
+}
 
-    fn read<T: Send>(
-        &self,
-        py: Python<'_>,
-        name: &str,
-        read: impl AsyncFnOnce(&mut batteries::Transaction, &Map<String, Bytes>) -> Result<T, Error>
-        + Send,
-    ) -> PyResult<T> {
-        let (executor, map) = (self.node.get().executor()?, self.map(name));
-        let result = py.detach(|| {
-            executor.block_on(async { read(&mut *self.inner.lock().await, &map).await })
-        });
-        result.map_err(|error| raise(py, error))
-    }
+/// Returns the result of a read of the snapshot.
+fn at_once<T>(py: Python<'_>, read: impl Future<Output = Result<T, Error>>) -> PyResult<T> {
+    let Poll::Ready(result) = pin!(read).poll(&mut Context::from_waker(Waker::noop())) else {
+        unreachable!("the reads of a transaction never wait")
+    };
+    result.map_err(|error| raise(py, error))
 }
 
 fn raise(py: Python<'_>, error: Error) -> PyErr {

@@ -47,14 +47,15 @@ const MAX_STATE_DEPTH: usize = 500;
 
 /// Encodes an argument or a result. An error calls it `name`.
 #[pyfunction]
-#[pyo3(signature = (value, name, marks_defaults = false, refuses_sets = false))]
+#[pyo3(signature = (value, name, marks_defaults = false, refuses_sets = false, keeps_shared = false))]
 pub fn encode<'py>(
     value: &Bound<'py, PyAny>,
     name: &str,
     marks_defaults: bool,
     refuses_sets: bool,
+    keeps_shared: bool,
 ) -> PyResult<Bound<'py, PyBytes>> {
-    let options = Options { marks_defaults, refuses_sets, ..Options::default() };
+    let options = Options { marks_defaults, refuses_sets, keeps_shared, ..Options::default() };
     Ok(PyBytes::new(value.py(), &write::value(value, name, options)?))
 }
 
@@ -74,7 +75,7 @@ pub fn encode_state<'py>(
 /// Fails unless an encoded state is decoded to one with the same bytes. Other threads run meanwhile.
 #[pyfunction]
 pub fn verify_state(py: Python<'_>, bytes: &[u8], marks_defaults: bool) -> PyResult<()> {
-    let copy = read::value(py, bytes, 0, Pace::SHARED)?;
+    let copy = read::value(py, bytes, 0, None, Pace::SHARED)?;
     let options = Options { marks_defaults, pace: Pace::SHARED, ..Options::default() };
     if write::state(copy.cast()?, options)? != bytes {
         let why = "cannot replicate the state: it changes when it is read back";
@@ -84,16 +85,24 @@ pub fn verify_state(py: Python<'_>, bytes: &[u8], marks_defaults: bool) -> PyRes
 }
 
 /// Decodes a value or a state with a `Tolerance` of `_records.py`, of which zero is the strictest.
+/// `first_default` is a `FirstDefault` of that module.
 #[pyfunction]
-#[pyo3(signature = (bytes, tolerance = 0))]
-pub fn decode<'py>(py: Python<'py>, bytes: &[u8], tolerance: u8) -> PyResult<Bound<'py, PyAny>> {
-    read::value(py, bytes, tolerance, Pace::default())
+#[pyo3(signature = (bytes, tolerance = 0, first_default = None))]
+pub fn decode<'py>(
+    py: Python<'py>,
+    bytes: &[u8],
+    tolerance: u8,
+    first_default: Option<Bound<'py, PyAny>>,
+) -> PyResult<Bound<'py, PyAny>> {
+    read::value(py, bytes, tolerance, first_default, Pace::default())
 }
 
 /// Returns a result that another program has encoded, with the fields that this one has.
 pub fn adapt_result(bytes: &[u8]) -> Option<Vec<u8>> {
     const ANY_FIELDS: u8 = 2;
-    let adapt = |py: Python<'_>| write::value(&decode(py, bytes, ANY_FIELDS)?, "", Options::default());
+    let adapt = |py: Python<'_>| {
+        write::value(&decode(py, bytes, ANY_FIELDS, None)?, "", Options::default())
+    };
     Python::attach(adapt).ok()
 }
 

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use raft::batteries::{self, Change};
+use raft::batteries::{self, Change, Changes, Kind};
 use raft::{Events, Untyped};
+use serde::Deserialize;
+use serde::de::value::{Error, StrDeserializer};
 use tokio::sync::Mutex;
 
 use crate::node::Node;
@@ -17,6 +20,7 @@ const MAX_CHANGES: usize = 256;
 
 enum WatchSource {
     Dict(batteries::Watch<String, Bytes>),
+    Object(Changes),
     Everything(Events<Untyped>),
 }
 
@@ -27,6 +31,7 @@ impl WatchSource {
     async fn next(&mut self) -> Option<Result<Row, batteries::Error>> {
         match self {
             WatchSource::Everything(events) => events.next().await.map(|_| Ok((None, None))),
+            WatchSource::Object(changes) => changes.next().await.map(|()| Ok((None, None))),
             WatchSource::Dict(watch) => Some(watch.next().await?.map(|change| match change {
                 Change::Inserted(key, value) => (Some(key), Some(value)),
                 Change::Removed(key) => (Some(key), None),
@@ -36,22 +41,47 @@ impl WatchSource {
     }
 }
 
-/// The changes of the dictionary with a name, or else a reset for each command.
+/// A stream of rows.
 #[pyclass(frozen)]
 pub struct Subscription {
     node: Py<Node>,
     source: Arc<Mutex<WatchSource>>,
 }
 
+impl Subscription {
+    fn new(node: Py<Node>, source: WatchSource) -> Subscription {
+        Subscription { node, source: Arc::new(Mutex::new(source)) }
+    }
+}
+
 #[pymethods]
 impl Subscription {
-    #[new]
-    fn new(node: Py<Node>, name: Option<&str>) -> PyResult<Subscription> {
-        let source = match name {
-            Some(name) => WatchSource::Dict(node.get().batteries()?.map(name).watch()),
-            None => WatchSource::Everything(node.get().handle()?.events()),
-        };
-        Ok(Subscription { node, source: Arc::new(Mutex::new(source)) })
+    /// Subscribes to the changes of a dictionary's entries.
+    #[staticmethod]
+    fn to_entries(node: Py<Node>, name: &str) -> PyResult<Subscription> {
+        let source = WatchSource::Dict(node.get().batteries()?.map(name).watch());
+        Ok(Subscription::new(node, source))
+    }
+
+    /// Subscribes to a reset for each possible change of an object, or of one of its keys.
+    #[staticmethod]
+    fn to_object(
+        node: Py<Node>,
+        kind: &str,
+        name: &str,
+        key: Option<&str>,
+    ) -> PyResult<Subscription> {
+        let kind = Kind::deserialize(StrDeserializer::<Error>::new(kind))
+            .map_err(|error| PyValueError::new_err(error.to_string()))?;
+        let source = WatchSource::Object(node.get().batteries()?.changes(kind, name, key));
+        Ok(Subscription::new(node, source))
+    }
+
+    /// Subscribes to a reset for each command.
+    #[staticmethod]
+    fn to_commands(node: Py<Node>) -> PyResult<Subscription> {
+        let source = WatchSource::Everything(node.get().handle()?.events());
+        Ok(Subscription::new(node, source))
     }
 
     /// Completes with the next change, and those that are waiting behind it.

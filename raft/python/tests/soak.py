@@ -1,4 +1,4 @@
-"""Kills and pauses nodes while their threads and tasks count, take a lock and transfer money.
+"""Kills and pauses nodes while their threads and tasks count, lock, transfer money and ship orders.
 
     python tests/soak.py --seconds 300
     python tests/soak.py --kills 100 --victim leader
@@ -46,6 +46,21 @@ def transfer(transaction: raft.Transaction, name: str, source: str, target: str)
 
 def audit(transaction: raft.Transaction) -> int:
     return sum(transaction.dict("accounts").get(it, OPENING_BALANCE) for it in ACCOUNTS)
+
+
+def place(transaction: raft.Transaction, name: str) -> None:
+    transaction.dict("orders")[name] = []
+    transaction.queue("shipments").put(name)
+
+
+def ship(transaction: raft.Transaction, delivery: raft.Delivery, hold: raft.Hold) -> None:
+    """Add the holder's token to an order, and to the list of all that have shipped."""
+    transaction.require(hold)
+    transaction.acknowledge(delivery)
+    transaction.dict("orders")[delivery.item].append(hold.token)
+    shippers = transaction.dict("shippers").setdefault("tokens", [])
+    if hold.token not in shippers[-1:]:
+        shippers.append(hold.token)
 
 
 class Ledger(raft.Replicated):
@@ -104,12 +119,25 @@ class Clients:
                 await self.lock.release.aio(token)
             name, pair = uuid.uuid4().hex, random.sample(ACCOUNTS, 2)
             self.note("moved", name, await self.node.transact.aio(transfer, name, *pair))
+            await self.node.transact.aio(place, name)
+            self.note("ordered", name)
             await asyncio.sleep(PAUSE)
+
+    async def ship_orders(self, hold: raft.Hold) -> None:
+        async def work() -> None:
+            while True:
+                delivery = await self.node.queue("shipments").take.aio(lease=1)
+                await self.node.transact.aio(ship, delivery, hold)
+
+        async with asyncio.TaskGroup() as group:
+            for _ in range(8):
+                group.create_task(work())
 
     async def run(self) -> None:
         names = (f"{os.getpid()}-{time.monotonic_ns()}-{number}" for number in itertools.count())
         threads = [asyncio.to_thread(self.in_thread, next(names)) for _ in range(2)]
-        await asyncio.gather(*threads, *(self.in_task(next(names)) for _ in range(2)))
+        shipping = self.node.run_exclusively.aio("shipping", self.ship_orders, lease=1)
+        await asyncio.gather(shipping, *threads, *(self.in_task(next(names)) for _ in range(2)))
 
 
 def serve(options: str) -> None:
@@ -136,6 +164,7 @@ class Summary:
     increments: int
     tokens: int
     transfers: int
+    shipped_during_faults: int
 
 
 def run(
@@ -188,12 +217,27 @@ def run(
         final = site.cluster(Ledger, timeout=TIMEOUT)[0]
         counts, counted = final.call.get_counts(), final.counter("counter").get()
         balances, transfers = (dict(final.dict(it).items()) for it in ("accounts", "transfers"))
+        shipped_during_faults = sum(map(len, final.dict("orders").values()))
+        orders = ship_the_rest(final)
     records: dict[str, list[Any]] = collections.defaultdict(list)
     for line in (directory / "journal").read_text().splitlines():
         kind, *fields = json.loads(line)
         records[kind].append(fields)
     check_bank(records, balances, transfers)
-    return Summary(killed, paused, *check(records, counts, counted), len(records["moved"]))
+    assert all(len(orders.get(name, ())) == 1 for (name,) in records["ordered"])
+    assert all(len(tokens) == 1 for tokens in orders.values()), "an order was not shipped once"
+    checked = check(records, counts, counted)
+    return Summary(killed, paused, *checked, len(records["moved"]), shipped_during_faults)
+
+
+def ship_the_rest(node: raft.Node[Ledger]) -> dict[str, list[int]]:
+    """Empty the queue, and return the tokens of each order's shippers."""
+    with node.lock("shipping", lease=TIMEOUT).hold() as hold:
+        while "shipments" in node.names():
+            node.transact(ship, node.queue("shipments").take(lease=TIMEOUT, timeout=TIMEOUT), hold)
+    tokens = node.dict("shippers")["tokens"]
+    assert tokens == sorted(set(tokens)), "a former holder has shipped an order"
+    return dict(node.dict("orders").items())
 
 
 def check_bank(

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import queue
+import signal
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -165,6 +166,40 @@ def test_an_exclusive_coroutine_is_cancelled_and_started_again(
         node.run_exclusively("task", lambda _: 1 / 0, lease=TIMEOUT)
     assert "the task 'task' has failed" in caplog.text and "ZeroDivisionError" in caplog.text
     assert node.lock("task", lease=1).acquire(timeout=0)
+
+
+def test_an_exclusive_task_survives_only_a_group_of_outages(
+    node: raft.Node[Store], caplog: pytest.LogCaptureFixture
+) -> None:
+    groups: list[list[Exception]] = [
+        [raft.Unavailable(), raft.OutcomeUnknown()],
+        [raft.Unavailable(), KeyError()],
+    ]
+
+    def task(_: raft.Hold) -> None:
+        raise ExceptionGroup("tasks", [ExceptionGroup("inner", groups.pop(0))])
+
+    with pytest.raises(ExceptionGroup):
+        node.run_exclusively("task", task, lease=TIMEOUT)
+    assert not groups
+    node.counter("visits").add()
+    with pytest.raises(TypeError, match="is a counter"):
+        node.run_exclusively("visits", task)
+    assert "the task 'visits' has failed" in caplog.text
+
+
+def test_a_paused_holder_knows_at_once_that_its_hold_is_lost(site: Site) -> None:
+    process = site.spawn(f"""
+        import signal
+        with node.lock("lock", lease={LEASE}).hold() as hold:
+            print("holds", not hold.is_lost)
+            os.kill(os.getpid(), signal.SIGSTOP)
+            print("is lost", hold.is_lost)
+    """)
+    process.expect("holds True")
+    time.sleep(LEASE)
+    until(lambda: process.popen.send_signal(signal.SIGCONT) or "is lost" in process.output())  # type: ignore[func-returns-value]
+    assert "is lost True" in process.output()
 
 
 def test_a_watch_shows_the_changes_of_all_nodes_across_a_failover(site: Site) -> None:

@@ -70,7 +70,10 @@ def test_an_item_that_cannot_be_decoded_stays_in_the_queue(node: raft.Node[Store
     for _ in range(2):
         with pytest.raises(TypeError, match=f"{known.__name__} has no field priority"):
             call.result(TIMEOUT)
-    assert (jobs.size(), jobs._call("QueueGet", 0).result(TIMEOUT)) == (1, newer)
+    delivery = jobs.take(lease=TIMEOUT, timeout=0)
+    with pytest.raises(TypeError, match="has no field priority"):
+        _ = delivery.item
+    assert (delivery._encoded, delivery.acknowledge(), node.names()) == (newer, True, {})
 
 
 def test_a_dictionary_is_a_mapping_with_atomic_methods(node: raft.Node[Store]) -> None:
@@ -115,6 +118,18 @@ def test_a_taken_item_returns_unless_it_is_acknowledged(node: raft.Node[Store]) 
     assert (delivery.item, delivery.acknowledge(), delivery.acknowledge()) == ("next", True, False)
     with pytest.raises(queue.Empty):
         jobs.take(lease=1, timeout=0)
+
+
+def test_a_lease_on_an_item_can_be_extended_and_a_watch_sees_it_end(node: raft.Node[Store]) -> None:
+    jobs = node.queue("jobs")
+    jobs.put("job")
+    delivery = jobs.take(lease=TIMEOUT)
+    with node.watch(jobs.size) as sizes:
+        assert (sizes.get(TIMEOUT), delivery.extend(0.05), sizes.get(TIMEOUT / 2)) == (0, True, 1)
+    assert (delivery.extend(1), delivery.release(), delivery.attempts) == (False, False, 1)
+    with (again := jobs.take(lease=TIMEOUT)):
+        assert (again.attempts, again.release()) == (2, True)
+    assert jobs.size() == 1
 
 
 def test_a_cancelled_task_stops_waiting_for_an_item(node: raft.Node[Store]) -> None:

@@ -2,6 +2,9 @@
 
 import asyncio
 import contextlib
+import csv
+import functools
+import logging
 import random
 from collections.abc import Callable, MutableMapping
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +12,7 @@ from typing import Any, assert_type
 
 import pytest
 from apps import Guest, Job, Pair, Store
-from harness import Site
+from harness import TIMEOUT, Site
 
 import raft_library as raft
 
@@ -22,6 +25,7 @@ def test_a_transaction_behaves_like_a_dict(node: raft.Node[Store]) -> None:
         lambda items, key: items.pop(key, None),
         lambda items, key: (key in items, repr(items.get(key)), len(items)),
         lambda items, key: repr(sorted(items.items())),
+        lambda items, key: [items.setdefault(f"{it}+"[:3], []) and 0 for it in sorted(items)],
         lambda items, key: items.clear() if key == "a" else None,
     ]
 
@@ -56,32 +60,42 @@ def test_an_exception_writes_nothing(node: raft.Node[Store]) -> None:
 
 
 @pytest.mark.parametrize("read", [lambda it: "key" in it, len, list, lambda it: it.get("key")])
-@pytest.mark.parametrize("raises", [False, True])
-def test_a_function_runs_again_if_what_it_has_read_has_changed(
-    node: raft.Node[Store], read: Callable[[Any], object], raises: bool
+@pytest.mark.parametrize("end", ["reads", "raises", "writes"])
+def test_a_function_reads_a_snapshot_and_runs_again_only_to_write(
+    node: raft.Node[Store], read: Callable[[Any], object], end: str
 ) -> None:
-    def look(transaction: raft.Transaction) -> bool:
-        is_there = bool(read(transaction.dict("items")))
+    def look(transaction: raft.Transaction) -> None:
         pool.submit(node.dict("items").set, "key", 1).result()
-        if raises and not is_there:
-            raise KeyError("key")
-        return is_there
+        seen.append(bool(read(transaction.dict("items"))))
+        if end != "reads":
+            transaction.dict("other")["key"] = 1
+        if end == "raises":
+            next(iter(()))
 
-    with ThreadPoolExecutor(1) as pool:
-        assert node.transact(look)
+    seen = list[bool]()
+    with ThreadPoolExecutor(1) as pool, contextlib.suppress(StopIteration):
+        node.transact(look)
+    assert (seen, len(node.dict("other"))) == (
+        ([False, True], 1) if end == "writes" else ([False], 0)
+    )
 
 
-@pytest.mark.parametrize("is_argument", [False, True])
-def test_a_discarded_run_leaves_no_trace_in_arguments_or_stored_objects(
-    node: raft.Node[Store], is_argument: bool
-) -> None:
+def with_one_conflict(node: raft.Node[Store], transaction: raft.Transaction) -> None:
+    if "other" not in transaction.dict("orders"):
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(node.dict("orders").set, "other", 1).result()
+
+
+@pytest.mark.parametrize("how", ["positional", "keyword", "partial", "method"])
+def test_each_run_gets_its_own_copies(node: raft.Node[Store], how: str) -> None:
     def new_order() -> dict[str, Any]:
-        return {"jobs": Pair(Job("a"), {0}), "guest": Guest(name="Ada"), "total": 100}
+        job = Job("a")
+        return {"jobs": Pair(job, {0}), "guest": Guest(name="Ada"), "total": 100, "same": job}
 
     def change(order: dict[str, Any]) -> dict[str, Any]:
         (job, numbers), guest = order["jobs"], order["guest"]
         job.name += "!"
-        job.tags.append("gift")
+        order["same"].tags.append("gift")
         numbers.add(len(numbers))
         guest.notes += "!"
         guest.gifts = getattr(guest, "gifts", 0) + 1
@@ -89,43 +103,108 @@ def test_a_discarded_run_leaves_no_trace_in_arguments_or_stored_objects(
         order[f"note {len(order)}"] = order.pop("total")
         return order
 
-    def place(transaction: raft.Transaction, given: Any = None, fails: bool = False) -> None:
-        orders, is_first = transaction.dict("orders"), "other" not in transaction.dict("orders")
-        runs.append(is_first)
-        if given:
-            orders["key"] = change(given)
-        else:
-            change(orders.setdefault("key", order))
-        if fails:
-            raise LookupError
-        if is_first:
-            pool.submit(node.dict("orders").set, "other", 1).result()
+    def place(transaction: raft.Transaction, given: list[Any]) -> None:
+        assert given[1] is logging.root
+        with_one_conflict(node, transaction)
+        transaction.dict("orders")["key"] = change(given[0])
 
-    order, runs = new_order(), list[bool]()
-    with ThreadPoolExecutor(1) as pool:
-        with pytest.raises(LookupError):
-            node.transact(place, given=order if is_argument else None, fails=True)
-        assert order == new_order()
-        node.transact(place, order if is_argument else None)
-    assert node.dict("orders")["key"] == order == change(new_order())
-    assert runs == [True, True, False]
+    given: list[Any] = [new_order(), logging.root]
+    if how == "positional":
+        node.transact(place, given)
+    elif how == "keyword":
+        node.transact(place, given=given)
+    elif how == "partial":
+        node.transact(functools.partial(place, given=given))
+    else:
+        node.transact((lambda job, it: place(it, job.tags)).__get__(Job("bound", given)))
+    assert (node.dict("orders")["key"], given[0]) == (change(new_order()), new_order())
 
 
-def test_a_discarded_run_restores_only_what_it_has_changed(node: raft.Node[Store]) -> None:
-    def copy(transaction: raft.Transaction, prices: list[int]) -> None:
-        if "prices" not in transaction.dict("items"):
-            pool.submit(node.dict("items").set, "prices", []).result()
-            asyncio.get_running_loop().call_soon(prices.append, 2)
-        transaction.dict("items")["prices"] = prices
+def test_what_a_run_would_use_up_is_refused(node: raft.Node[Store]) -> None:
+    runs: list[object] = []
+    for rows in csv.reader(["a"]), [(it for it in "a")], Job("job", [iter("a")]):  # type: ignore[list-item]
+        with pytest.raises(TypeError, match="would use up"):
+            node.transact(lambda _, rows: runs.append(rows), rows)
+    assert not runs
 
-    async def run() -> None:
-        await node.transact.aio(copy, prices)
+    def append(transaction: raft.Transaction) -> None:
+        with_one_conflict(node, transaction)
+        transaction.dict("orders").setdefault("key", runs).append(1)
+
+    with pytest.raises(TypeError, match="pass that object as an argument"):
+        node.transact(append)
+
+
+def test_scans_return_sorted_pages_inside_and_outside(node: raft.Node[Store]) -> None:
+    rng = random.Random(2)
+    model = {"".join(rng.choices("ab/é", k=rng.choice([0, 1, 2, 5, 40]))): [n] for n in range(900)}
+    node.dict("items").update(model)
+    for prefix, after, limit in [
+        ("", None, None),
+        ("a", None, 3),
+        ("b/", "b/a", 0),
+        ("é", "a", 70),
+    ]:
+        keys = [it for it in sorted(model) if it.startswith(prefix) and (not after or it > after)]
+        expected = [(key, model[key]) for key in keys[:limit]]
+        scan = functools.partial(raft.TransactionDict.scan, prefix=prefix, after=after, limit=limit)
+        assert node.transact(lambda it, scan: scan(it.dict("items")), scan) == expected
+        assert (
+            asyncio.run(node.dict("items").scan.aio(prefix, after=after, limit=limit)) == expected
+        )
+    assert list(node.dict("items")) == node.dict("items").keys() == sorted(model)
+
+    def double(transaction: raft.Transaction) -> None:
+        items = transaction.dict("items")
+        for key in items:
+            items[key + "z"] = items.pop(key)
+
+    node.transact(double)
+    assert node.dict("items") == {key + "z": value for key, value in model.items()}
+
+
+def test_a_long_read_lets_other_tasks_run_and_sees_one_snapshot(node: raft.Node[Store]) -> None:
+    items = node.dict("items")
+    items.update({f"{n:05}": Job("job") for n in range(10_000)})
+
+    async def read() -> list[tuple[str, Any]]:
+        call = items.items.submit()
+        while not call.done():
+            await asyncio.sleep(0.001)
+        reading = asyncio.ensure_future(call)
         await asyncio.sleep(0)
+        assert not reading.done()
+        del items["09999"]
+        return await reading
 
-    prices = [1]
-    with ThreadPoolExecutor(1) as pool:
-        asyncio.run(run())
-    assert prices == [1, 2]
+    assert len(asyncio.run(read())) == 10_000
+
+
+def test_an_order_and_its_job_are_stored_and_finished_together(node: raft.Node[Store]) -> None:
+    def place(transaction: raft.Transaction, fails: bool) -> None:
+        with_one_conflict(node, transaction)
+        transaction.queue("jobs").put("key")
+        transaction.dict("orders")["key"] = 1 // (not fails)
+
+    def ship(transaction: raft.Transaction, delivery: raft.Delivery, hold: raft.Hold) -> None:
+        transaction.require(hold)
+        transaction.acknowledge(delivery)
+        transaction.dict("orders")[delivery.item] += 1
+
+    node.transact(place, False)
+    with pytest.raises(ZeroDivisionError):
+        node.transact(place, True)
+    jobs, lock = node.queue("jobs"), node.lock("worker", lease=TIMEOUT)
+    with lock.hold() as former:
+        assert node.names() == {"jobs": "queue", "orders": "dict", "worker": "lock"}
+        released = jobs.take(lease=TIMEOUT)
+        assert (jobs.size(), released.release()) == (0, True)
+    with lock.hold() as hold, (delivery := jobs.take(lease=TIMEOUT)):
+        for late in (released, hold), (delivery, former):
+            with pytest.raises(raft.LeaseExpired, match="no effect"):
+                node.transact(ship, *late)
+        node.transact(ship, delivery, hold)
+    assert (node.dict("orders")["key"], delivery.attempts, list(node.names())) == (2, 2, ["orders"])
 
 
 def test_a_transaction_that_is_always_overtaken_gives_up(node: raft.Node[Store]) -> None:

@@ -3,6 +3,7 @@
 import abc
 import collections
 import contextlib
+import copy
 import enum
 import http
 import itertools
@@ -107,10 +108,10 @@ def test_a_value_comes_back_equal_and_with_its_types_and_order() -> None:
     for _ in range(400):
         value = generate(rng, 3)
         encoded = encode(value, "value")
-        copy = decode(encoded)
-        assert describe(copy) == describe(value)
-        assert copy == value or "nan" in repr(value)
-        assert encode(copy, "value") == encoded
+        decoded = decode(encoded)
+        assert describe(decoded) == describe(value)
+        assert decoded == value or "nan" in repr(value)
+        assert encode(decoded, "value") == encoded
 
 
 def test_the_types_that_older_nodes_lack_are_recognized() -> None:
@@ -140,7 +141,8 @@ def test_the_stored_format_of_the_newer_types_does_not_change() -> None:
 
 @pytest.mark.parametrize("zone", [b"Europe/Berlin", b"Nowhere/Known"])
 def test_the_stored_offset_holds_if_a_zone_has_changed_or_is_missing(zone: bytes) -> None:
-    value = decode(b"\xc7\x29\x082027-07-01T12:00:00+05:00\t0z" + zone)
+    value = decode(stored := b"\xc7\x29\x082027-07-01T12:00:00+05:00\t0z" + zone)
+    assert encode(copy.deepcopy(value), "value") == stored
     assert value.isoformat() == "2027-07-01T12:00:00+05:00"
 
 
@@ -335,8 +337,9 @@ class Unregistered:
 
 
 def test_an_unsupported_argument_is_named_and_never_enters_the_log(node: raft.Node[Store]) -> None:
-    cycle: list[Any] = []
-    cycle.append(cycle)
+    deep: list[Any] = []
+    for _ in range(100):
+        deep = [deep]
     extended = Job("job")
     vars(extended)["cache"] = 1
     for value, message in [
@@ -348,7 +351,7 @@ def test_an_unsupported_argument_is_named_and_never_enters_the_log(node: raft.No
         (Access(9), "bits without a name"),
         (Unregistered(1), "Unregistered needs the decorator @register"),
         (extended, "cache is not a field of Job"),
-        (cycle, "contains itself"),
+        (deep, "nested too deeply"),
         ("\ud800", "surrogate"),
     ]:
         with pytest.raises(TypeError, match=message):

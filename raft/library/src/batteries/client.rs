@@ -2,7 +2,7 @@
 //! is proposed again only when it is certain that the earlier attempt will never be applied.
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,13 @@ use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 use tokio::sync::Semaphore;
 
-use super::{Error, UndoTasks};
+use super::machine::View;
+use super::turns::Turns;
+use super::wire::{self, Read, Write};
+use super::{Error, Kind, UndoTasks};
 use crate::route::Route;
 use crate::session::{Session, SessionOutcome};
-use crate::{Events, Handle, MAX_COMMAND, ProposeError, Untyped};
+use crate::{Events, Handle, Level, MAX_COMMAND, ProposeError, Untyped};
 
 /// Maximum number of writes in flight. Each uses a session, and too many sessions would make the
 /// cluster evict others.
@@ -37,18 +40,6 @@ const MIN_WAIT_FOR_LEADER: Duration = Duration::from_millis(500);
 pub struct Batteries {
     shared: Arc<ClientState>,
     timeout: Duration,
-    direct_reads: Option<DirectReads>,
-}
-
-#[derive(Clone)]
-struct DirectReads(Arc<Query>);
-
-type Query = dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync;
-
-impl fmt::Debug for DirectReads {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("DirectReads")
-    }
 }
 
 /// Identifies a command that may have been sent, and whose outcome is not known.
@@ -71,11 +62,14 @@ struct ClientState {
     local: Route,
     undos: UndoTasks,
     writes: Semaphore,
+    /// Separate permits for [urgent](Write::is_urgent) writes.
+    urgent_writes: Semaphore,
+    /// The highest level that the cluster is known to have.
+    level: AtomicU64,
     /// Sessions and the times of their last use, oldest first.
     idle_sessions: Mutex<Vec<(Session, Instant)>>,
-    /// A FIFO queue of waiting calls for each object name. Only the call at the front polls the
-    /// node.
-    wait_queues: Mutex<BTreeMap<Bytes, Weak<Semaphore>>>,
+    /// The calls that wait for each object. Only the one whose turn it is polls the node.
+    turns: Mutex<BTreeMap<Bytes, Weak<Turns>>>,
 }
 
 impl Batteries {
@@ -87,10 +81,12 @@ impl Batteries {
             local: node.route(Placement::Here),
             undos: node.undos.clone(),
             writes: Semaphore::new(MAX_CONCURRENT_WRITES),
+            urgent_writes: Semaphore::new(MAX_CONCURRENT_WRITES),
+            level: AtomicU64::new(Level::OLDEST_SERVED.0),
             idle_sessions: Mutex::default(),
-            wait_queues: Mutex::default(),
+            turns: Mutex::default(),
         };
-        Batteries { shared: Arc::new(shared), timeout: DEFAULT_TIMEOUT, direct_reads: None }
+        Batteries { shared: Arc::new(shared), timeout: DEFAULT_TIMEOUT }
     }
 
     /// Sets the retry timeout: how long a call keeps retrying while the cluster is unavailable.
@@ -102,15 +98,10 @@ impl Batteries {
         Batteries { timeout, ..self }
     }
 
-    /// Lets transactions read without waiting for the node's thread, if your state machine keeps its
-    /// [`Objects`](super::Objects) behind a lock. `query` returns their reply, or `None` to ask the
-    /// node. Commits check every read, so an outdated reply only causes a conflict.
-    #[must_use]
-    pub fn with_direct_reads(
-        self,
-        query: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static,
-    ) -> Batteries {
-        Batteries { direct_reads: Some(DirectReads(Arc::new(query))), ..self }
+    /// Returns the name and the kind of each object, ordered by name. An object in its initial
+    /// state, such as an empty map, does not exist.
+    pub async fn names(&self) -> Result<Vec<(String, Kind)>, Error> {
+        self.view().await?.read(|contents| Ok(contents.objects.names()))
     }
 
     pub(super) fn retry_timeout(&self) -> Duration {
@@ -128,16 +119,32 @@ impl Batteries {
 
     /// Queries this node's replica, which may be arbitrarily stale.
     pub(super) async fn query_locally(&self, query: Bytes) -> Result<Bytes, Error> {
-        if let Some(reply) = self.direct_reads.as_ref().and_then(|direct| direct.0(&query)) {
-            return Ok(reply.into());
-        }
         let submit = || self.shared.local.submit(Operation::Query(query.clone()), true);
         Ok(self.retry(Instant::now(), submit).await?.0)
     }
 
-    /// Waits until this node's replica has applied every write that any node has acknowledged.
-    pub(super) async fn catch_up(&self) -> Result<(), Error> {
-        self.retry(Instant::now(), || self.shared.local.barrier()).await
+    /// Returns a view that has every write that any node has acknowledged.
+    pub(super) async fn view(&self) -> Result<View, Error> {
+        let view = View::default();
+        let request = view.request();
+        let query = Bytes::from(wire::encode(&(Kind::Map, Bytes::new(), Read::View(request.0))));
+        let submit = || self.shared.local.submit(Operation::Query(query.clone()), false);
+        let (reply, _) = self.retry(Instant::now(), submit).await?;
+        if reply == wire::answer(()) { Ok(view) } else { Err(Error::NotUnderstood) }
+    }
+
+    /// Waits until the cluster has this level, as a new cluster does after a moment.
+    async fn wait_for_level(&self, level: Level, begun: Instant) -> Result<(), Error> {
+        while self.shared.level.load(Ordering::Relaxed) < level.0 {
+            let reached = self.view().await?.read(|contents| Ok(contents.objects.level()))?;
+            self.shared.level.fetch_max(reached.0, Ordering::Relaxed);
+            if reached < level {
+                let why =
+                    "the cluster's level is too low: upgrade all nodes, and run `raft upgrade`";
+                self.pause_or_give_up(begun, ProposeError::NotApplied(why.to_owned())).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn retry<T, F>(&self, begun: Instant, request: impl Fn() -> F) -> Result<T, Error>
@@ -155,18 +162,6 @@ impl Batteries {
     /// Waits for this long, or until the node has stopped.
     pub(super) async fn sleep(&self, duration: Duration) {
         self.shared.route.running.sleep(duration).await;
-    }
-
-    /// Returns `None` if the future is not ready within the retry timeout.
-    pub(super) async fn within_retry_timeout<T>(
-        &self,
-        future: impl Future<Output = T>,
-    ) -> Option<T> {
-        tokio::select! {
-            biased;
-            output = future => Some(output),
-            () = self.sleep(self.timeout) => None,
-        }
     }
 
     /// Runs `call`, but cancels it once `timeout` has passed and this node knows no leader. While
@@ -205,14 +200,14 @@ impl Batteries {
         }
     }
 
-    pub(super) fn wait_queue(&self, name: &Bytes) -> Arc<Semaphore> {
-        let mut wait_queues =
-            self.shared.wait_queues.lock().unwrap_or_else(PoisonError::into_inner);
-        wait_queues.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let wait_queue = Arc::new(Semaphore::new(1));
-            wait_queues.retain(|_, wait_queue| wait_queue.strong_count() > 0);
-            wait_queues.insert(name.clone(), Arc::downgrade(&wait_queue));
-            wait_queue
+    /// Returns the turns that all callers with this name share.
+    pub(super) fn turns(&self, name: &Bytes) -> Arc<Turns> {
+        let mut all = self.shared.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let turns = Arc::new(Turns::new());
+            all.retain(|_, turns| turns.strong_count() > 0);
+            all.insert(name.clone(), Arc::downgrade(&turns));
+            turns
         })
     }
 
@@ -226,18 +221,22 @@ impl Batteries {
         self.shared.undos.wait(Some(name), &self.shared.route.running, self.timeout).await;
     }
 
-    /// Proposes a command in a pooled session, and returns its reply. If the call fails or is
+    /// Proposes the encoded `write` in a pooled session, and returns its reply. If the call fails or is
     /// dropped while the command may still take effect, `unresolved` identifies the command.
     pub(super) async fn propose(
         &self,
+        write: &Write,
         command: Bytes,
         unresolved: &mut Option<UnresolvedCommand>,
     ) -> Result<Bytes, Error> {
         let begun = Instant::now();
-        let _permit = match self.shared.writes.try_acquire() {
+        self.wait_for_level(write.level(), begun).await?;
+        let ClientState { writes, urgent_writes, .. } = &*self.shared;
+        let permits = if write.is_urgent() { urgent_writes } else { writes };
+        let _permit = match permits.try_acquire() {
             Ok(permit) => permit,
             Err(_) => {
-                let permit = self.shared.writes.acquire().await.expect("it is never closed");
+                let permit = permits.acquire().await.expect("it is never closed");
                 if begun.elapsed() >= self.timeout {
                     return Err(Error::Unavailable("too many writes are waiting".to_owned()));
                 }

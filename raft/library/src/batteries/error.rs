@@ -4,7 +4,7 @@ use std::fmt;
 
 use admin::protocol::witness::HAS_NO_DATA;
 
-use super::{Kind, MAX_ATTEMPTS, MAX_NAME, MAX_VALUE};
+use super::{Kind, MAX_ATTEMPTS, MAX_NAME, MAX_SNAPSHOT_LAG, MAX_VALUE};
 use crate::ProposeError;
 
 /// An error from an operation on a replicated object. The operation had no effect, unless the
@@ -40,6 +40,12 @@ pub enum Error {
     /// A transaction has run [`MAX_ATTEMPTS`] times, and each time another write changed the data
     /// that it had read.
     Conflict,
+    /// More than [`MAX_SNAPSHOT_LAG`] bytes were written while a transaction ran, so its snapshot
+    /// was dropped.
+    SnapshotExpired,
+    /// A transaction required a hold or acknowledged an item, but that lease has ended. Contains the
+    /// name of the lock or the queue.
+    LeaseEnded(String),
     /// A key or value could not be serialized, or would deserialize to a different value. Contains
     /// the reason.
     Unencodable(String),
@@ -74,6 +80,10 @@ pub enum Error {
 }
 
 impl Error {
+    pub(super) fn wrong_kind(name: &[u8], found: Kind, expected: Kind) -> Error {
+        Error::WrongKind { name: String::from_utf8_lossy(name).into_owned(), found, expected }
+    }
+
     /// Describes a failure that cannot have changed an object.
     pub(super) fn unavailable(cause: ProposeError) -> Error {
         Error::Unavailable(match cause {
@@ -108,6 +118,12 @@ impl fmt::Display for Error {
                 f,
                 "no effect: other writes have changed what the transaction read, {MAX_ATTEMPTS} times"
             ),
+            Error::SnapshotExpired => write!(
+                f,
+                "no effect: over {} MiB were written while the transaction ran",
+                MAX_SNAPSHOT_LAG >> 20
+            ),
+            Error::LeaseEnded(name) => write!(f, "no effect: the lease on {name:?} has ended"),
             Error::Unencodable(reason) => write!(f, "cannot encode a key or value: {reason}"),
             Error::Undecodable { reason, .. } => {
                 write!(f, "cannot decode what is stored: {reason}")

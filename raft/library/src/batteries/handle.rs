@@ -10,7 +10,7 @@ use servers::os::clock::now;
 use states::{Micros, Time};
 
 use super::client::UnresolvedCommand;
-use super::wire::{self, ItemPosition, Read, Refusal, Taken, Write};
+use super::wire::{self, ItemPosition, Read, Receipt, Refusal, Taken, Write};
 use super::{Batteries, Error, Kind, MAX_NAME, Value};
 
 /// Maximum interval between the reads of a waiting call. The reads make the leader keep notifying
@@ -58,12 +58,23 @@ impl Handle {
         &self.batteries
     }
 
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    pub fn checked_name(&self) -> Result<&Bytes, Error> {
+        if self.name.len() > MAX_NAME {
+            return Err(Error::NameTooLong(self.name.len()));
+        }
+        Ok(&self.name)
+    }
+
     pub fn name(&self) -> &Bytes {
         &self.name
     }
 
     pub async fn write<R: Value>(&self, write: Write) -> Result<R, Error> {
-        self.result(&self.batteries.propose(self.request(write)?, &mut None).await?)
+        self.result(&self.batteries.propose(&write, self.request(&write)?, &mut None).await?)
     }
 
     /// Like [`write`](Self::write), but gives up after `timeout` if there is no leader.
@@ -73,7 +84,7 @@ impl Handle {
         timeout: Duration,
     ) -> Result<R, Error> {
         let mut unresolved = None;
-        let proposal = self.batteries.propose(self.request(write)?, &mut unresolved);
+        let proposal = self.batteries.propose(&write, self.request(&write)?, &mut unresolved);
         let reply = self.batteries.unless_leaderless(timeout, proposal).await;
         self.result(&reply.map_err(|error| unresolved.map_or(error, Error::from))?)
     }
@@ -84,7 +95,7 @@ impl Handle {
         let request = self.request(&write)?;
         self.batteries.wait_for_undos(&self.name).await;
         let mut guard = UndoGuard { object: self, write, unresolved: None };
-        self.result(&self.batteries.propose(request, &mut guard.unresolved).await?)
+        self.result(&self.batteries.propose(&guard.write, request, &mut guard.unresolved).await?)
     }
 
     /// Starts a background task that puts back an item or releases a lock. Its requests are retried
@@ -108,6 +119,12 @@ impl Handle {
             Write::TakeIf(place, item) if self.result(&reply) == Ok(true) => {
                 self.put_back(place, item).await
             }
+            Write::Lend(_)
+                if let Ok(Some((receipt, _))) =
+                    self.result::<Option<(Receipt, Option<Bytes>)>>(&reply) =>
+            {
+                self.give_back(receipt).await
+            }
             Write::Acquire(_) if let Ok(Some(token)) = self.result(&reply) => {
                 self.write::<bool>(Write::Release(token)).await.map(drop)
             }
@@ -124,6 +141,14 @@ impl Handle {
             }
         }
         self.write::<u64>(Write::Push(item, None)).await.map(drop)
+    }
+
+    /// Undoes the lease of an item. One from before level 15 can only expire.
+    pub async fn give_back(&self, receipt: Receipt) -> Result<(), Error> {
+        if receipt.attempts > 0 {
+            self.write::<bool>(Write::GiveBack(receipt)).await?;
+        }
+        Ok(())
     }
 
     pub async fn read<R: Value>(&self, read: Read) -> Result<R, Error> {
@@ -176,12 +201,11 @@ impl Handle {
     where
         F: Future<Output = Result<Option<T>, Error>>,
     {
-        let (mailbox, wait_queue) =
-            (self.batteries.node().await?, self.batteries.wait_queue(&self.name));
+        let (mailbox, turns) = (self.batteries.node().await?, self.batteries.turns(&self.name));
         let end = Time(now().0.saturating_add(micros(timeout)));
         let _first = tokio::select! {
             biased;
-            permit = wait_queue.acquire() => permit.ok(),
+            turn = turns.wait() => Some(turn),
             () = mailbox.applied_beyond(LogIndex(u64::MAX), end) => None,
         };
         loop {
@@ -197,20 +221,14 @@ impl Handle {
     }
 
     pub fn request(&self, action: impl Serialize) -> Result<Bytes, Error> {
-        if self.name.len() > MAX_NAME {
-            return Err(Error::NameTooLong(self.name.len()));
-        }
-        Ok(wire::encode(&(self.kind, &self.name, action)).into())
+        Ok(wire::encode(&(self.kind, self.checked_name()?, action)).into())
     }
 
     pub fn result<R: Value>(&self, reply: &[u8]) -> Result<R, Error> {
         let result: Result<R, Refusal> = wire::decode(reply).ok_or(Error::NotUnderstood)?;
         result.map_err(|refusal| match refusal {
             Refusal::NotUnderstood => Error::NotUnderstood,
-            Refusal::WrongKind(found) => {
-                let name = String::from_utf8_lossy(&self.name).into_owned();
-                Error::WrongKind { name, found, expected: self.kind }
-            }
+            Refusal::WrongKind(found) => Error::wrong_kind(&self.name, found, self.kind),
             Refusal::Overflow => Error::Overflow,
             Refusal::OutOfRange(index, length) => Error::OutOfRange { index, length },
         })

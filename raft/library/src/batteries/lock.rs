@@ -1,8 +1,12 @@
 //! The client API of a replicated lock.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use servers::os::clock::now;
+use states::Time;
 
 use super::handle::{Handle, micros};
 use super::wire::{Read, Write};
@@ -10,6 +14,10 @@ use super::{Batteries, Error, Kind};
 
 /// Number of times that [`Lock::hold`] acquires the lock, if the reply is late each time.
 const MAX_LATE_REPLIES: usize = 3;
+/// The tenths of its lease after which a hold is renewed, and after which it counts as lost. The
+/// last tenth allows for clocks that run at different rates.
+const RENEW_AFTER: u32 = 3;
+const LOST_AFTER: u32 = 9;
 
 /// A replicated lock, which is held until it is released or its lease expires. Leases are measured
 /// in log time, the cluster's replicated clock. A holder that is paused can lose the lock without
@@ -25,14 +33,15 @@ pub struct Lock(Handle);
 pub struct Token(pub u64);
 
 /// An acquisition of a [`Lock`] that knows how much of its lease is left. Dropping it does not
-/// release the lock.
-#[derive(Debug)]
+/// release the lock. Its clones share its renewals.
+#[derive(Clone, Debug)]
 pub struct Hold {
     lock: Lock,
     token: Token,
     lease: Duration,
-    /// When the last successful acquisition or renewal was sent. The lease began no earlier.
-    since: Instant,
+    /// When the last successful acquisition or renewal was sent, or `None` if a renewal was refused.
+    /// The lease began no earlier. This clock continues while the host is suspended.
+    since: Arc<Mutex<Option<Time>>>,
 }
 
 impl Batteries {
@@ -96,7 +105,7 @@ impl Lock {
         let begun = Instant::now();
         for _ in 0..MAX_LATE_REPLIES {
             match self.wait_and_acquire(lease, timeout.saturating_sub(begun.elapsed())).await? {
-                Some(late) if late.since.elapsed() > lease / 2 => {
+                Some(late) if late.time_until(*late.since(), 5).is_zero() => {
                     self.release_in_background(late.token);
                 }
                 hold => return Ok(hold),
@@ -114,7 +123,7 @@ impl Lock {
             if self.holder().await?.is_some() {
                 return Ok(None);
             }
-            let since = Instant::now();
+            let since = Arc::new(Mutex::new(Some(now())));
             let token = self.try_acquire(lease).await?;
             Ok(token.map(|token| Hold { lock: self.clone(), token, lease, since }))
         };
@@ -151,31 +160,53 @@ impl Hold {
         self.token
     }
 
-    /// Keeps renewing the lease, and returns when the lock has been lost or may have been. If no
-    /// renewal succeeds, it returns shortly before another node can acquire the lock. Run it in a
+    /// Returns whether another node has the lock, or can get it in a moment. This compares the
+    /// clock, so it is right even just after the process was paused. Once true, it stays true.
+    pub fn is_lost(&self) -> bool {
+        self.time_until(*self.since(), LOST_AFTER).is_zero()
+    }
+
+    /// Keeps renewing the lease, and returns when the hold [is lost](Self::is_lost). Run it in a
     /// `select!` with the work that the lock protects.
-    pub async fn renew_until_lost(&mut self) {
-        let Hold { ref lock, token, lease, ref mut since } = *self;
-        let batteries = lock.0.batteries();
+    pub async fn renew_until_lost(&self) {
+        let batteries = self.lock.0.batteries();
         loop {
-            let left = |share: u32| (lease / 10 * share).saturating_sub(since.elapsed());
+            let since = *self.since();
             let renewal = async {
-                batteries.sleep(left(3)).await;
-                loop {
-                    let asked = Instant::now();
-                    match lock.renew(token, lease).await {
+                batteries.sleep(self.time_until(since, RENEW_AFTER)).await;
+                while !self.is_lost() {
+                    let asked = now();
+                    match self.lock.renew(self.token, self.lease).await {
                         Ok(is_held) => return is_held.then_some(asked),
-                        Err(_) => batteries.sleep(lease / 20).await,
+                        Err(_) => batteries.sleep(self.lease / 20).await,
                     }
                 }
+                None
             };
-            let asked = tokio::select! {
+            let renewed = tokio::select! {
                 biased;
-                () = batteries.sleep(left(9)) => None,
-                asked = renewal => asked,
+                () = batteries.sleep(self.time_until(since, LOST_AFTER)) => None,
+                renewed = renewal => renewed,
             };
-            let Some(asked) = asked else { return };
-            *since = asked;
+            let mut since = self.since();
+            *since = renewed.filter(|_| !self.time_until(*since, LOST_AFTER).is_zero());
+            if since.is_none() {
+                return;
+            }
         }
+    }
+
+    pub(super) fn name(&self) -> &Bytes {
+        self.lock.0.name()
+    }
+
+    fn since(&self) -> MutexGuard<'_, Option<Time>> {
+        self.since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the time until so many tenths of a lease that began at `since` have passed.
+    fn time_until(&self, since: Option<Time>, tenths: u32) -> Duration {
+        let age = since.map_or(Duration::MAX, |since| Duration::from_micros((now() - since).0));
+        (self.lease / 10 * tenths).saturating_sub(age)
     }
 }

@@ -3,8 +3,12 @@
 
 mod blocks;
 mod commits;
+mod conditions;
 mod object;
+mod scan;
+mod sequence;
 mod snapshot;
+mod views;
 
 use std::collections::BTreeSet;
 use std::hash::Hasher as _;
@@ -13,10 +17,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 
-use self::blocks::Blocks;
+pub(super) use self::blocks::Blocks;
+pub(super) use self::conditions::all_pages;
 use self::object::Object;
+pub(super) use self::scan::Scan;
 use self::snapshot::Records;
-use super::wire::{self, Kind, MAX_NAME, MAX_VALUE, Read, Refusal, Request, Write};
+pub use self::views::MAX_SNAPSHOT_LAG;
+use self::views::Views;
+pub(super) use self::views::{Contents, View};
+use super::wire::{self, Kind, MAX_NAME, MAX_VALUE, Pair, Read, Refusal, Request, Write};
 use super::{Error, Value, value};
 use crate::{At, Chunks, DigestSteps, Level, LogTime, StateMachine, Unreadable};
 
@@ -35,6 +44,7 @@ pub struct Objects {
     by_name: Blocks<(Bytes, Arc<Object>)>,
     /// The earliest lease expiry and the name of each object in `by_name` that has a lease.
     lease_ends: BTreeSet<(u64, Bytes)>,
+    views: Views,
 }
 
 impl Objects {
@@ -47,15 +57,32 @@ impl Objects {
         })
     }
 
+    pub(super) fn level(&self) -> Level {
+        self.level
+    }
+
+    /// Returns the name and the kind of each object. Reservations are left out, since their names
+    /// are not text.
+    pub(super) fn names(&self) -> Vec<(String, Kind)> {
+        let live = self.by_name.after(None).filter(|(_, object)| !object.is_initial(self.now));
+        live.filter_map(|(name, object)| Some((str::from_utf8(name).ok()?.into(), object.kind())))
+            .collect()
+    }
+
+    pub(super) fn map(&self, name: &Bytes) -> Result<&Blocks<Pair>, Error> {
+        static EMPTY: Blocks<Pair> = Blocks::new();
+        match self.live_object(name).map(Arc::as_ref) {
+            None => Ok(&EMPTY),
+            Some(Object::Table(Kind::Map, pairs)) => Ok(pairs),
+            Some(other) => Err(Error::wrong_kind(name, other.kind(), Kind::Map)),
+        }
+    }
+
     fn write(&mut self, at: At, command: &[u8]) -> Result<Vec<u8>, Refusal> {
         let (kind, name, write): Request<Write> =
             wire::decode(command).ok_or(Refusal::NotUnderstood)?;
-        let is_level_too_low = match write {
-            Write::Lend(_) | Write::Acknowledge(_) => self.level < Level::TENTH,
-            Write::Commit(_) => self.level < Level::FOURTEENTH,
-            _ => false,
-        };
-        if is_level_too_low || name.len() > MAX_NAME || write.largest_stored() > MAX_VALUE {
+        if self.level < write.level() || name.len() > MAX_NAME || write.largest_stored() > MAX_VALUE
+        {
             return Err(Refusal::NotUnderstood);
         }
         match write {
@@ -73,7 +100,8 @@ impl Objects {
     ) -> Result<Vec<u8>, Refusal> {
         let found = self.remove(&name).filter(|object| !object.is_initial(self.now));
         let mut object = found.unwrap_or_else(|| Arc::new(Object::initial(kind)));
-        let reply = object.require(kind).and_then(|()| Arc::make_mut(&mut object).write(at, write));
+        let reply = (object.require(kind))
+            .and_then(|()| Arc::make_mut(&mut object).write(at, self.level, write));
         if !object.is_initial(self.now) {
             self.insert(name, object);
         }
@@ -83,6 +111,11 @@ impl Objects {
     fn read(&self, query: &[u8]) -> Result<Vec<u8>, Refusal> {
         match wire::decode::<Request<Read>>(query).ok_or(Refusal::NotUnderstood)? {
             (_, _, Read::Holds(conditions)) => Ok(wire::answer(self.conditions_hold(&conditions))),
+            (_, _, Read::View(id)) => {
+                let (now, level, by_name) = (self.now, self.level, self.by_name.clone());
+                self.views.fill(id, Objects { now, level, by_name, ..Objects::default() });
+                Ok(wire::answer(()))
+            }
             (kind, name, read) => self.read_object(kind, &name, read),
         }
     }
@@ -115,6 +148,7 @@ impl Objects {
 impl StateMachine for Objects {
     fn apply(&mut self, at: At, command: &[u8], reply: &mut Vec<u8>) {
         self.now = at.time.0;
+        self.views.on_write(command.len());
         reply.extend(self.write(at, command).unwrap_or_else(wire::refuse));
     }
 

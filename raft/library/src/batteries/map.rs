@@ -26,6 +26,21 @@ impl Batteries {
     }
 }
 
+impl<V: Value> Map<String, V> {
+    /// Returns the first `limit` entries whose keys begin with `prefix` and come after `after`,
+    /// ordered by their keys. For the next page, pass the last key as `after`.
+    pub async fn scan(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(String, V)>, Error> {
+        let mut transaction = self.0.batteries().transaction();
+        transaction.begin().await?;
+        transaction.scan(self, prefix, after, limit).await
+    }
+}
+
 impl<K: Value, V: Value> Map<K, V> {
     /// Sets the value of a key. Returns whether the key is new.
     pub async fn insert(

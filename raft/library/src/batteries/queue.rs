@@ -12,11 +12,28 @@ use super::{Batteries, EncodesAs, Error, Kind, Value};
 
 /// A replicated queue: first in, first out. Each item goes to one caller of [`pop`](Queue::pop).
 #[derive(Debug)]
-pub struct Queue<T>(Handle, PhantomData<fn() -> T>);
+pub struct Queue<T>(pub(super) Handle, PhantomData<fn() -> T>);
 
 impl<T> Clone for Queue<T> {
     fn clone(&self) -> Self {
         Queue(self.0.clone(), PhantomData)
+    }
+}
+
+/// Gives a leased item back if it is dropped while it has the receipt.
+struct GiveBackGuard<'a, T>(&'a Queue<T>, Option<Receipt>);
+
+impl<T> Drop for GiveBackGuard<'_, T> {
+    fn drop(&mut self) {
+        self.1.into_iter().for_each(|receipt| self.0.give_back(receipt));
+    }
+}
+
+impl<T> Queue<T> {
+    /// Undoes a [`take`](Queue::take) whose item nobody has seen, so that it does not count as an
+    /// attempt. This happens in the background, like [`put_back`](Queue::put_back).
+    pub fn give_back(&self, receipt: Receipt) {
+        self.0.in_background(|it| async move { it.give_back(receipt).await });
     }
 }
 
@@ -72,7 +89,7 @@ impl<T: Value> Queue<T> {
     /// Leases the oldest item for the duration `lease`, waiting up to `timeout` if the queue is
     /// empty. Unless the item is [acknowledged](Queue::acknowledge) with the returned receipt
     /// before the lease expires, it returns to the front of the queue, so it is not lost if the
-    /// consumer crashes or this call is cancelled.
+    /// consumer crashes. If this call is cancelled, the item returns at once.
     pub async fn take(
         &self,
         lease: Duration,
@@ -83,10 +100,12 @@ impl<T: Value> Queue<T> {
                 return Ok(None);
             }
             let lent: Option<(Receipt, Option<Bytes>)> =
-                self.0.write(Write::Lend(micros(lease))).await?;
+                self.0.write_or_undo(Write::Lend(micros(lease))).await?;
             let Some((receipt, mut item)) = lent else { return Ok(None) };
             if item.is_none() {
+                let mut guard = GiveBackGuard(self, Some(receipt));
                 item = self.0.read(Read::Lent(receipt)).await?; // too large for a session to cache
+                guard.1 = None;
             }
             Ok(item.zip(Some(receipt)))
         };
@@ -98,6 +117,18 @@ impl<T: Value> Queue<T> {
     /// the lease has already ended.
     pub async fn acknowledge(&self, receipt: Receipt) -> Result<bool, Error> {
         self.0.write(Write::Acknowledge(receipt)).await
+    }
+
+    /// Makes the lease on an item end `lease` from now. The receipt stays valid. Returns `false` if
+    /// the lease has already ended.
+    pub async fn extend(&self, receipt: Receipt, lease: Duration) -> Result<bool, Error> {
+        self.0.write(Write::Extend(receipt, micros(lease))).await
+    }
+
+    /// Returns a leased item to the front of the queue now. Returns `false` if the lease has already
+    /// ended.
+    pub async fn release(&self, receipt: Receipt) -> Result<bool, Error> {
+        self.0.write(Write::Requeue(receipt)).await
     }
 
     /// Returns the oldest item without removing it, or `None` if the queue is empty.

@@ -1,22 +1,26 @@
-//! Serializable transactions over maps, with optimistic concurrency control.
+//! Serializable transactions, with optimistic concurrency control.
 //!
-//! A transaction reads this node's replica, and buffers its writes. Its commit carries a fingerprint
-//! of each read, and takes effect only if all of them still match.
+//! A transaction reads a snapshot of this node's replica, and buffers its writes. If it has none, it
+//! ends there. Otherwise its commit carries a fingerprint of each read, and takes effect only if all
+//! of them still match.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod attempt;
+
+use std::collections::BTreeSet;
+use std::mem;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
 
+pub(super) use self::attempt::Attempt;
 use super::handle::{Handle, micros};
+use super::turns::Turn;
 use super::value::{decode, encode_checked};
 use super::wire::commit::{
-    Commit, CommitOutcome, Condition, MAX_BYTES_READ, MAX_READS, MAX_RESERVATIONS, MAX_WRITES,
-    Priority, fingerprint, reservation,
+    Commit, CommitOutcome, Condition, MAX_RESERVATIONS, Priority, Step, reservation,
 };
-use super::wire::{self, Pair, Read, Write};
-use super::{Batteries, EncodesAs, Error, Kind, Map, Value};
+use super::wire::{Pair, Read, Write};
+use super::{Batteries, EncodesAs, Error, Hold, Kind, Map, Queue, Receipt, Value};
 
 /// Maximum number of times that a transaction runs.
 pub const MAX_ATTEMPTS: u32 = 100;
@@ -24,12 +28,12 @@ pub const MAX_ATTEMPTS: u32 = 100;
 const RESERVATION_MARGIN: Duration = Duration::from_millis(500);
 
 impl Batteries {
-    /// Runs `function` as a serializable transaction over any of the cluster's maps.
+    /// Runs `function` as a serializable transaction over any of the cluster's maps and queues.
     ///
-    /// The function runs here, so it need not be deterministic. Its writes take effect together, at
-    /// most once, and only if nothing that it has read has changed. Otherwise it runs again. If it
-    /// returns an error, nothing is written. A run whose result is discarded may have seen a mix of
-    /// older and newer values.
+    /// The function runs here, so it need not be deterministic. It reads one snapshot, which has
+    /// every write that was acknowledged before the call. Its writes take effect together, at most
+    /// once, and only if nothing that it has read has changed. Otherwise it runs again. If it
+    /// returns an error or only reads, nothing is written, and it does not run again.
     ///
     /// Pass an `async move |tx|` closure, and clone the maps that you need afterwards. With a
     /// closure that borrows them, the compiler cannot prove that the future is `Send`, as
@@ -47,7 +51,7 @@ impl Batteries {
             transaction.begin().await?;
             let result = function(&mut transaction).await;
             if result.is_err() {
-                transaction.discard_writes();
+                transaction.discard();
             }
             if transaction.commit().await? {
                 return result;
@@ -59,9 +63,11 @@ impl Batteries {
     pub fn transaction(&self) -> Transaction {
         Transaction {
             maps: Handle::new(self, Kind::Map, ""),
-            attempt: Attempt::new(),
+            attempt: Attempt::default(),
+            begun: Instant::now(),
             attempts: 0,
             age: None,
+            contested: None,
             reserved: Vec::new(),
             blocker: None,
             turn: None,
@@ -69,51 +75,24 @@ impl Batteries {
     }
 }
 
-/// Reads and writes of maps that take effect together. See [`Batteries::transact`].
+/// Reads and writes that take effect together. See [`Batteries::transact`].
 ///
-/// Reads see the transaction's own writes. If a read fails, so does the commit.
+/// Reads see the transaction's own writes, and never wait.
 #[derive(Debug)]
 pub struct Transaction {
     /// Sends the requests that concern all maps.
     maps: Handle,
     attempt: Attempt,
+    begun: Instant,
     attempts: u32,
     age: Option<u64>,
+    /// The name of the turn to wait for after the first conflict.
+    contested: Option<Bytes>,
     reserved: Vec<Bytes>,
     /// The age and the reservation of the older transaction that blocked the last commit.
     blocker: Option<(u64, Bytes)>,
-    /// A permit that makes a node retry only one transaction at a time for each key, since only one
-    /// could succeed.
-    turn: Option<OwnedSemaphorePermit>,
-}
-
-#[derive(Debug)]
-struct Attempt {
-    begun: Instant,
-    /// The replies to this attempt's reads, keyed by encoded request.
-    replies: BTreeMap<Bytes, Bytes>,
-    conditions: Vec<Condition>,
-    bytes_read: usize,
-    /// The buffered writes, by map name and key. `None` removes a key.
-    writes: BTreeMap<Bytes, BTreeMap<Bytes, Option<Bytes>>>,
-    failure: Option<Error>,
-}
-
-impl Attempt {
-    fn new() -> Attempt {
-        let (replies, conditions, writes) = Default::default();
-        Attempt { begun: Instant::now(), replies, conditions, bytes_read: 0, writes, failure: None }
-    }
-
-    /// Returns the reservations that would protect all reads, or as many as are allowed.
-    fn reservations(&self) -> Vec<Bytes> {
-        let has_few = self.conditions.len() <= MAX_RESERVATIONS;
-        let names = self.conditions.iter().map(|(map, read, _)| match read {
-            Read::Get(key) | Read::Contains(key) if has_few => reservation(map, Some(key)),
-            _ => reservation(map, None),
-        });
-        BTreeSet::from_iter(names).into_iter().take(MAX_RESERVATIONS).collect()
-    }
+    /// Makes a node retry only one transaction at a time for each key, since only one could succeed.
+    turn: Option<Turn>,
 }
 
 impl Transaction {
@@ -123,22 +102,12 @@ impl Transaction {
         map: &Map<K, V>,
         key: &(impl EncodesAs<K> + ?Sized),
     ) -> Result<Option<V>, Error> {
-        let key = encode_checked::<K>(key)?;
-        let value = match self.attempt.writes.get(map.0.name()).and_then(|it| it.get(&key)) {
-            Some(written) => written.clone(),
-            None => self.read(&map.0, Read::Get(key)).await?,
-        };
-        value.map(decode).transpose()
+        self.attempt.get(map.0.checked_name()?, encode_checked::<K>(key)?)?.map(decode).transpose()
     }
 
     /// Returns the number of entries. It conflicts with every write that changes this number.
     pub async fn len<K, V>(&mut self, map: &Map<K, V>) -> Result<u64, Error> {
-        let (mut length, mut replaced) = (self.read::<u64>(&map.0, Read::Length).await?, 0);
-        for (key, value) in self.writes_to(&map.0) {
-            length += u64::from(value.is_some());
-            replaced += u64::from(self.read::<bool>(&map.0, Read::Contains(key)).await?);
-        }
-        Ok(length.saturating_sub(replaced))
+        self.attempt.len(map.0.checked_name()?)
     }
 
     /// Returns all entries, ordered by their encoded keys. It conflicts with every write to the map.
@@ -146,18 +115,31 @@ impl Transaction {
         &mut self,
         map: &Map<K, V>,
     ) -> Result<Vec<(K, V)>, Error> {
-        let mut entries = BTreeMap::new();
-        loop {
-            let after = entries.keys().next_back().cloned();
-            let page: Vec<Pair> = self.read(&map.0, Read::PairsAfter(after)).await?;
-            if page.is_empty() {
-                break;
-            }
-            entries.extend(page.into_iter().map(|(key, value)| (key, Some(value))));
-        }
-        entries.extend(self.writes_to(&map.0));
-        let present = entries.into_iter().filter_map(|(key, value)| Some((key, value?)));
-        present.map(|(key, value)| Ok((decode(key)?, decode(value)?))).collect()
+        decode_all(self.attempt.entries(map.0.checked_name()?)?)
+    }
+
+    /// Returns the first `limit` entries whose keys begin with `prefix` and come after `after`,
+    /// ordered by their keys. It conflicts only with writes within the range that it has covered.
+    pub async fn scan<V: Value>(
+        &mut self,
+        map: &Map<String, V>,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(String, V)>, Error> {
+        decode_all(self.attempt.scan(map.0.checked_name()?, prefix, after, limit)?)
+    }
+
+    /// Like [`scan`](Self::scan), but returns only the keys.
+    pub async fn scan_keys<V>(
+        &mut self,
+        map: &Map<String, V>,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<String>, Error> {
+        let pairs = self.attempt.scan(map.0.checked_name()?, prefix, after, limit)?;
+        pairs.into_iter().map(|(key, _)| decode(key)).collect()
     }
 
     /// Sets the value of a key.
@@ -167,7 +149,9 @@ impl Transaction {
         key: &(impl EncodesAs<K> + ?Sized),
         value: &(impl EncodesAs<V> + ?Sized),
     ) -> Result<(), Error> {
-        self.write(&map.0, encode_checked::<K>(key)?, Some(encode_checked::<V>(value)?))
+        let (key, value) = (encode_checked::<K>(key)?, encode_checked::<V>(value)?);
+        self.attempt.write(map.0.checked_name()?, key, Some(value));
+        Ok(())
     }
 
     /// Removes a key, if it is there.
@@ -176,12 +160,36 @@ impl Transaction {
         map: &Map<K, V>,
         key: &(impl EncodesAs<K> + ?Sized),
     ) -> Result<(), Error> {
-        self.write(&map.0, encode_checked::<K>(key)?, None)
+        self.attempt.write(map.0.checked_name()?, encode_checked::<K>(key)?, None);
+        Ok(())
     }
 
-    /// Forgets the writes so far. The commit still checks the reads.
-    pub fn discard_writes(&mut self) {
-        self.attempt.writes.clear();
+    /// Appends an item to a queue.
+    pub fn push<T: Value>(
+        &mut self,
+        queue: &Queue<T>,
+        item: &(impl EncodesAs<T> + ?Sized),
+    ) -> Result<(), Error> {
+        let (name, item) = (queue.0.checked_name()?.clone(), encode_checked::<T>(item)?);
+        self.attempt.steps.push(Step::Push(name, item));
+        Ok(())
+    }
+
+    /// Removes an item that was leased with [`Queue::take`]. If its lease has ended, the transaction
+    /// fails with [`Error::LeaseEnded`].
+    pub fn acknowledge<T>(&mut self, queue: &Queue<T>, receipt: Receipt) {
+        self.attempt.steps.push(Step::Acknowledge(queue.0.name().clone(), receipt));
+    }
+
+    /// Makes the transaction fail with [`Error::LeaseEnded`] unless the hold still has its lock when
+    /// the writes are applied.
+    pub fn require(&mut self, hold: &Hold) {
+        self.attempt.steps.push(Step::RequireHolder(hold.name().clone(), hold.token().0));
+    }
+
+    /// Forgets the current attempt, so that [`commit`](Self::commit) writes nothing.
+    pub fn discard(&mut self) {
+        self.attempt = Attempt::default();
     }
 
     /// Begins an attempt, whose reads see every write that any node has acknowledged. After a
@@ -192,14 +200,8 @@ impl Transaction {
         }
         self.attempts += 1;
         let batteries = self.maps.batteries();
-        if self.attempts == 2
-            && let Some(first) = self.attempt.reservations().first()
-        {
-            let wait_queue = batteries.wait_queue(&[b"\xfe", &first[..]].concat().into());
-            self.turn = batteries
-                .within_retry_timeout(wait_queue.acquire_owned())
-                .await
-                .and_then(Result::ok);
+        if let Some(name) = self.contested.take() {
+            self.turn = batteries.turns(&name).wait_while_advancing(batteries).await;
         }
         if let Some((age, name)) = self.blocker.take() {
             let lock = Handle::with_name(batteries, Kind::Lock, name);
@@ -208,84 +210,85 @@ impl Transaction {
             };
             lock.wait_for(batteries.retry_timeout(), is_gone).await?;
         }
-        batteries.catch_up().await?;
-        self.attempt = Attempt::new();
+        (self.attempt, self.begun) = (Attempt::new(batteries.view().await?), Instant::now());
         Ok(())
+    }
+
+    /// Returns whether [`commit`](Self::commit) has anything to send to the cluster.
+    pub fn needs_commit(&self) -> bool {
+        self.attempt.has_writes() || !self.reserved.is_empty()
     }
 
     /// Commits the current attempt. Returns `false` if there was a conflict, in which case nothing
     /// was written.
     pub async fn commit(&mut self) -> Result<bool, Error> {
-        if let Some(failure) = self.attempt.failure.take() {
-            return Err(failure);
+        let attempt = mem::take(&mut self.attempt);
+        if !attempt.has_writes() {
+            drop(attempt);
+            self.release_reservations().await;
+            return Ok(true);
         }
-        let (attempt, conditions) = (&self.attempt, self.attempt.conditions.clone());
-        let writes = attempt.writes.iter().flat_map(|(map, writes)| {
-            writes.iter().map(move |(key, value)| (map.clone(), key.clone(), value.clone()))
-        });
-        let writes = Vec::from_iter(writes);
-        if writes.len() > MAX_WRITES {
-            return Err(Error::TransactionTooLarge(format!("it writes over {MAX_WRITES} keys")));
-        }
-        if writes.is_empty() && self.attempts <= 1 {
-            return Ok(conditions.is_empty() || self.maps.read(Read::Holds(conditions)).await?);
-        }
-        let priority = (self.attempts > 1).then(|| Priority {
-            age: self.age,
-            release: std::mem::replace(&mut self.reserved, attempt.reservations()),
-            reserve: self.reserved.clone(),
-            lease: micros(2 * attempt.begun.elapsed() + RESERVATION_MARGIN),
-        });
-        let (is_reserving, commit) = (priority.is_some(), Commit { conditions, writes, priority });
+        let mut commit = attempt.into_commit()?;
+        let wanted = reservations(&commit.conditions);
+        let is_reserving = self.attempts > 1;
+        commit.priority = is_reserving.then(|| self.priority(wanted.clone()));
+        let steps = commit.steps.clone();
         match self.maps.write(Write::Commit(Box::new(commit))).await? {
             CommitOutcome::Committed => {
                 self.turn = None;
+                self.reserved.clear();
                 Ok(true)
             }
             CommitOutcome::Conflict { age, blocker } => {
                 // Keep the age only if this attempt reserved. An age from before the transaction
                 // waited for its turn would let it overtake all others.
                 (self.age, self.blocker) = (is_reserving.then_some(age), blocker);
+                let first = wanted.first().filter(|_| !is_reserving);
+                self.contested = first.map(|name| [b"\xfe", &name[..]].concat().into());
                 Ok(false)
             }
             CommitOutcome::WrongKind(name, found) => {
-                let name = String::from_utf8_lossy(&name).into_owned();
-                Err(Error::WrongKind { name, found, expected: Kind::Map })
+                let mut objects = steps.iter().map(Step::object);
+                let expected = objects.find(|(kind, other)| **other == name && *kind != found);
+                Err(Error::wrong_kind(&name, found, expected.map_or(Kind::Map, |(kind, _)| kind)))
+            }
+            CommitOutcome::LeaseEnded(name) => {
+                Err(Error::LeaseEnded(String::from_utf8_lossy(&name).into_owned()))
             }
         }
     }
 
-    async fn read<R: Value>(&mut self, map: &Handle, read: Read) -> Result<R, Error> {
-        let reply = self.reply_to(map, read).await;
-        let result = reply.and_then(|reply| map.result(&reply));
-        result.inspect_err(|error| self.attempt.failure = Some(error.clone()))
+    /// Returns the priority of a commit that releases the present reservations, and takes these if
+    /// it fails.
+    fn priority(&mut self, reserve: Vec<Bytes>) -> Priority {
+        Priority {
+            age: self.age,
+            release: mem::replace(&mut self.reserved, reserve.clone()),
+            reserve,
+            lease: micros(2 * self.begun.elapsed() + RESERVATION_MARGIN),
+        }
     }
 
-    async fn reply_to(&mut self, map: &Handle, read: Read) -> Result<Bytes, Error> {
-        let (attempt, request) = (&mut self.attempt, map.request(&read)?);
-        if let Some(reply) = attempt.replies.get(&request) {
-            return Ok(reply.clone());
+    async fn release_reservations(&mut self) {
+        self.turn = None;
+        if !self.reserved.is_empty() {
+            let commit = Commit { priority: Some(self.priority(Vec::new())), ..Commit::default() };
+            // If this fails, they expire.
+            drop(self.maps.write::<CommitOutcome>(Write::Commit(Box::new(commit))).await);
         }
-        let reply = self.maps.batteries().query_locally(request.clone()).await?;
-        attempt.bytes_read += reply.len();
-        if attempt.conditions.len() == MAX_READS || attempt.bytes_read > MAX_BYTES_READ {
-            let why = format!("it reads over {MAX_READS} keys, or {} MiB", MAX_BYTES_READ >> 20);
-            return Err(Error::TransactionTooLarge(why));
-        }
-        attempt.conditions.push((map.name().clone(), read, fingerprint(&reply)));
-        attempt.replies.insert(request, reply.clone());
-        Ok(reply)
     }
+}
 
-    fn write(&mut self, map: &Handle, key: Bytes, value: Option<Bytes>) -> Result<(), Error> {
-        if map.name().len() > wire::MAX_NAME {
-            return Err(Error::NameTooLong(map.name().len()));
-        }
-        self.attempt.writes.entry(map.name().clone()).or_default().insert(key, value);
-        Ok(())
-    }
+/// Returns the reservations that would protect all reads, or as many as are allowed.
+fn reservations(conditions: &[Condition]) -> Vec<Bytes> {
+    let has_few = conditions.len() <= MAX_RESERVATIONS;
+    let names = conditions.iter().map(|(map, read, _)| match read {
+        Read::Get(key) | Read::Contains(key) if has_few => reservation(map, Some(key)),
+        _ => reservation(map, None),
+    });
+    BTreeSet::from_iter(names).into_iter().take(MAX_RESERVATIONS).collect()
+}
 
-    fn writes_to(&self, map: &Handle) -> BTreeMap<Bytes, Option<Bytes>> {
-        self.attempt.writes.get(map.name()).cloned().unwrap_or_default()
-    }
+fn decode_all<K: Value, V: Value>(pairs: Vec<Pair>) -> Result<Vec<(K, V)>, Error> {
+    pairs.into_iter().map(|(key, value)| Ok((decode(key)?, decode(value)?))).collect()
 }

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use self::commit::{Commit, Condition};
+use self::commit::{Commit, Condition, Range};
+use crate::Level;
 
 /// Maximum size of an object's name, in bytes.
 pub const MAX_NAME: usize = 1 << 10;
@@ -79,15 +80,42 @@ pub enum Write {
     /// Renews a lease. Contains the token, and the new lease in microseconds.
     Renew(u64, u64),
     Release(u64),
-    /// Leases the first item of a queue for this many microseconds. Requires level 10.
+    /// Leases the first item of a queue for this many microseconds.
     Lend(u64),
-    /// Permanently removes a leased item. Requires level 10.
+    /// Permanently removes a leased item.
     Acknowledge(Receipt),
-    /// Commits a transaction, which contains the names of its maps. Requires level 14.
+    /// Commits a transaction, which contains the names of its objects.
     Commit(Box<Commit>),
+    /// Makes the lease on an item end this many microseconds from now.
+    Extend(Receipt, u64),
+    /// Ends the lease on an item now.
+    Requeue(Receipt),
+    /// Undoes a [`Lend`](Write::Lend) whose caller has not received the item.
+    GiveBack(Receipt),
 }
 
 impl Write {
+    /// Returns the level from which on nodes understand this.
+    pub fn level(&self) -> Level {
+        let is_new = |(_, read, _): &Condition| read.needs_level_15();
+        match self {
+            Write::Extend(..) | Write::Requeue(_) | Write::GiveBack(_) => Level::FIFTEENTH,
+            Write::Acknowledge(receipt) if receipt.attempts > 0 => Level::FIFTEENTH,
+            Write::Commit(it) if !it.steps.is_empty() || it.conditions.iter().any(is_new) => {
+                Level::FIFTEENTH
+            }
+            Write::Commit(_) => Level::FOURTEENTH,
+            Write::Lend(_) | Write::Acknowledge(_) => Level::TENTH,
+            _ => Level::FIRST,
+        }
+    }
+
+    /// Returns whether this keeps a lease alive or frees a lock, and so must not wait for other
+    /// writes.
+    pub fn is_urgent(&self) -> bool {
+        matches!(self, Write::Renew(..) | Write::Extend(..) | Write::Release(_))
+    }
+
     /// Returns the size of the largest key or value that this may store.
     pub fn largest_stored(&self) -> usize {
         match self {
@@ -113,8 +141,23 @@ pub enum Read {
     ItemsFrom(u64),
     Holder,
     Lent(Receipt),
-    /// Whether the reads of a transaction would still get the same replies.
+    /// Whether the reads of a transaction would still get the same replies. Nodes of 0.6.0 ask this.
     Holds(Vec<Condition>),
+    /// Only valid as a condition of a commit.
+    Range(Range),
+    /// Fills the view with this id, which a transaction in the node's own process has requested.
+    View(u64),
+}
+
+impl Read {
+    fn needs_level_15(&self) -> bool {
+        match self {
+            Read::Range(_) | Read::View(_) => true,
+            Read::Lent(receipt) => receipt.attempts > 0,
+            Read::Holds(conditions) => conditions.iter().any(|(_, read, _)| read.needs_level_15()),
+            _ => false,
+        }
+    }
 }
 
 /// Identifies one lease of a queue item. Returned by [`Queue::take`](super::Queue::take), and
@@ -122,13 +165,25 @@ pub enum Read {
 /// it gets a new receipt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Receipt {
-    /// The log time at which the item returns to the queue.
+    /// The log time at which the item returns to the queue, unless the lease is extended.
     pub(super) end: u64,
     pub(super) revision: u64,
+    /// Zero below level 15, where attempts are not counted.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) attempts: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 impl Receipt {
-    /// Returns a key that sorts receipts by expiry time.
+    /// Returns how often the item has been taken, including this time.
+    pub fn attempts(self) -> u32 {
+        self.attempts.max(1)
+    }
+
+    /// Returns the key under which a queue stores the leased item.
     pub(super) fn key(self) -> Bytes {
         [self.end, self.revision].map(u64::to_be_bytes).concat().into()
     }

@@ -135,10 +135,13 @@ impl<'a> Walker<'a> {
         let items = self.rest;
         match extension(&mut self.rest).filter(|_| length > 0) {
             Some((TUPLE, _)) => self.items(extension_leaf(TUPLE, &[]), length - 1, depth, true),
-            Some((SET | FROZENSET, _)) => self.items(extension_leaf(SET, &[]), length - 1, depth, false),
+            Some((SET | FROZENSET, _)) => {
+                self.items(extension_leaf(SET, &[]), length - 1, depth, false)
+            }
             Some((DATACLASS | RECORD, class)) => {
                 // The names of the fields that hold their defaults differ between programs.
-                let marks = if length == 3 { decode::read_array_len(&mut self.rest).ok()? } else { 0 };
+                let marks =
+                    if length == 3 { decode::read_array_len(&mut self.rest).ok()? } else { 0 };
                 (0..marks).try_for_each(|_| self.text().map(drop))?;
                 self.container(|it| Some(it.fields(depth)?.named(hash_bytes(class))))
             }
@@ -149,7 +152,13 @@ impl<'a> Walker<'a> {
         }
     }
 
-    fn items(&mut self, empty: Digest, length: u32, depth: usize, is_ordered: bool) -> Option<Digest> {
+    fn items(
+        &mut self,
+        empty: Digest,
+        length: u32,
+        depth: usize,
+        is_ordered: bool,
+    ) -> Option<Digest> {
         (1..=length).try_fold(empty, |sum, position| {
             Some(sum + at(self.value(depth)?, is_ordered.then_some(position)))
         })
@@ -166,7 +175,9 @@ impl<'a> Walker<'a> {
     fn fields(&mut self, depth: usize) -> Option<Digest> {
         (0..decode::read_map_len(&mut self.rest).ok()?).try_fold(Digest::default(), |sum, _| {
             let name = self.text()?;
-            let value = match name == PRIVATE_ATTRIBUTES && decode::read_map_len(&mut { self.rest }).is_ok() {
+            let value = match name == PRIVATE_ATTRIBUTES
+                && decode::read_map_len(&mut { self.rest }).is_ok()
+            {
                 true => self.container(|it| it.dict(depth.checked_sub(1)?, false))?,
                 false => self.value(depth)?,
             };

@@ -15,6 +15,8 @@ pub struct Layout {
     pub has_identity: bool,
     /// Whether instances can have attributes that are not fields, which would be lost.
     pub has_dict: bool,
+    /// The names of the cached properties, which are computed again if they are lost.
+    pub caches: Vec<String>,
     /// A function that returns the names and values of what an instance holds besides its fields.
     pub further_fields: Option<Py<PyAny>>,
 }
@@ -64,13 +66,14 @@ pub fn is_collection(value: &Bound<'_, PyAny>) -> bool {
 #[pymethods]
 impl Layout {
     #[new]
-    #[pyo3(signature = (cls, fields, *, is_dataclass, has_identity, has_dict, further_fields))]
+    #[pyo3(signature = (cls, fields, *, is_dataclass, has_identity, has_dict, caches, further_fields))]
     fn new(
         cls: Bound<'_, PyType>,
         fields: Vec<(String, FieldDefault)>,
         is_dataclass: bool,
         has_identity: bool,
         has_dict: bool,
+        caches: Vec<String>,
         further_fields: Option<Py<PyAny>>,
     ) -> PyResult<Layout> {
         let fields = Vec::from_iter(fields.into_iter().map(|(name, default)| {
@@ -78,6 +81,15 @@ impl Layout {
             Field { name, attribute, default }
         }));
         let (name, cls) = (cls.name()?.to_string(), cls.unbind());
-        Ok(Layout { cls, name, fields, is_dataclass, has_identity, has_dict, further_fields })
+        Ok(Layout {
+            cls,
+            name,
+            fields,
+            is_dataclass,
+            has_identity,
+            has_dict,
+            caches,
+            further_fields,
+        })
     }
 }

@@ -17,10 +17,18 @@ pub(super) fn value<'py>(
     py: Python<'py>,
     bytes: &[u8],
     tolerance: u8,
+    first_default: Option<Bound<'py, PyAny>>,
     pace: Pace,
 ) -> PyResult<Bound<'py, PyAny>> {
-    let mut reader =
-        Reader { py, rest: bytes, containers: Vec::new(), tolerance, pace, last_layout: None };
+    let mut reader = Reader {
+        py,
+        rest: bytes,
+        containers: Vec::new(),
+        tolerance,
+        first_default,
+        pace,
+        last_layout: None,
+    };
     // Allow two more levels: the map of attributes and the innermost scalar are not counted when a
     // state is written.
     let value = reader.value(MAX_STATE_DEPTH + 2)?;
@@ -33,6 +41,7 @@ struct Reader<'py, 'a> {
     /// The lists, dicts and records so far, for references.
     containers: Vec<Bound<'py, PyAny>>,
     tolerance: u8,
+    first_default: Option<Bound<'py, PyAny>>,
     pace: Pace,
     /// The layout of the last record, which the next one probably has too.
     last_layout: Option<Bound<'py, Layout>>,
@@ -130,7 +139,8 @@ impl<'py, 'a> Reader<'py, 'a> {
             }
             return Ok(blank);
         }
-        let arguments = (cls, blank, stored.into_py_dict(py)?, marks, self.tolerance);
+        let arguments =
+            (cls, blank, stored.into_py_dict(py)?, marks, self.tolerance, &self.first_default);
         registry.module.bind(py).call_method1("fill", arguments)
     }
 

@@ -34,6 +34,8 @@ pub(super) struct Options {
     /// Whether to refuse sets, because the value can reach a command, which could iterate over
     /// them.
     pub refuses_sets: bool,
+    /// Whether an object that is referenced twice is decoded as one.
+    pub keeps_shared: bool,
     /// Whether to write sets, and the nearest supported form of each unsupported type.
     pub approximates: bool,
     pub pace: Pace,
@@ -49,8 +51,8 @@ pub(super) fn state(attributes: &Bound<'_, PyDict>, options: Options) -> PyResul
     // The decoder reads the attributes as a dict, which is its first container.
     let mut writer = Writer {
         containers: 1,
-        numbers: Some(FxHashMap::default()),
-        options: Options { refuses_sets: !options.approximates, ..options },
+        is_state: true,
+        options: Options { refuses_sets: !options.approximates, keeps_shared: true, ..options },
         ..Writer::default()
     };
     let written = writer.map(attributes, MAX_STATE_DEPTH, |name| format!(".{name}"));
@@ -103,15 +105,18 @@ struct Writer {
     out: ByteBuf,
     /// Number of lists, dicts and records so far.
     containers: u32,
-    /// When writing a state: the numbers of the containers that must not be copied, keyed by
-    /// address.
-    numbers: Option<FxHashMap<usize, u32>>,
+    is_state: bool,
+    /// The numbers of the containers that must not be copied, keyed by address.
+    numbers: FxHashMap<usize, u32>,
+    /// The addresses of the mutable sets, to which there can be no references.
+    sets: FxHashSet<usize>,
     /// Whether the current value is part of a dict's key, or of a set's element.
     is_in_key: bool,
     options: Options,
     sharing: Sharing,
-    /// The approximations so far. They are kept so that no other object gets their addresses.
-    approximations: Vec<Py<PyAny>>,
+    /// The objects whose addresses were recorded. Some are temporary, and no other object may get
+    /// their addresses.
+    recorded: Vec<Py<PyAny>>,
 }
 
 /// Counts how often containers are written again because the value refers to them more than once.
@@ -182,6 +187,15 @@ impl Writer {
                 writer.map(dict, depth, |key| format!("[{key:?}]"))
             })?;
         } else if value.is_exact_instance_of::<PySet>() {
+            self.recorded.push(value.clone().unbind());
+            if self.options.keeps_shared
+                && !self.is_state
+                && !self.sets.insert(value.as_ptr().addr())
+            {
+                return Err(Refusal::new(
+                    "this set occurs twice, and would come back as two; copy it",
+                ));
+            }
             self.nested(value, depth, |writer, depth| writer.set(value, SET, depth))?;
         } else if value.is_exact_instance_of::<PyFrozenSet>() {
             self.nested(value, depth, |writer, depth| writer.set(value, FROZENSET, depth))?;
@@ -194,7 +208,12 @@ impl Writer {
     fn registered(&mut self, value: &Bound<'_, PyAny>, depth: usize) -> Written {
         let (py, registry) = (value.py(), registry(value.py())?);
         let module = registry.module.bind(py);
-        let encoder = match registry.encoders.bind(py).get_item(value.get_type())? {
+        let mut encoder = registry.encoders.bind(py).get_item(value.get_type())?;
+        if encoder.is_none() {
+            let stand_in = module.call_method1("stand_in_encoder", (value.get_type(),))?;
+            encoder = (!stand_in.is_none()).then_some(stand_in);
+        }
+        let encoder = match encoder {
             Some(encoder) => encoder,
             None if self.options.approximates => {
                 module.call_method1("approximate_encoder", (value.get_type(),))?
@@ -206,7 +225,7 @@ impl Writer {
         };
         if encoder.is_callable() {
             let approximation = encoder.call1((value,))?;
-            self.approximations.push(approximation.clone().unbind());
+            self.recorded.push(approximation.clone().unbind());
             return self.nested(value, depth, |writer, depth| writer.value(&approximation, depth));
         }
         if let Ok(layout) = encoder.cast::<Layout>() {
@@ -216,7 +235,7 @@ impl Writer {
             });
         }
         let (kind, to_text): (i8, Bound<PyAny>) = encoder.extract()?;
-        match to_text.call1((value, self.numbers.is_some())) {
+        match to_text.call1((value, self.is_state)) {
             Ok(text) => self.extension(kind, text.extract::<&str>()?.as_bytes()),
             Err(error) if error.is_instance_of::<PyTypeError>(py) => {
                 Err(Refusal::new(error.value(py).to_string()))
@@ -249,7 +268,8 @@ impl Writer {
     fn record(&mut self, record: &Bound<'_, PyAny>, layout: &Layout, depth: usize) -> Written {
         let (py, Layout { name, fields, .. }) = (record.py(), layout);
         if layout.has_dict {
-            require_only_fields(record, layout)?;
+            // A cache would be computed again only on the nodes that restore the state.
+            require_only_fields(record, layout, if self.is_state { &[] } else { &layout.caches })?;
         }
         let (mut values, mut defaults) = (Vec::with_capacity(fields.len()), Vec::new());
         for field in fields {
@@ -262,7 +282,7 @@ impl Writer {
             })?;
             // A state may lose any empty field, so it saves the space of their names.
             if self.options.marks_defaults
-                && !(self.numbers.is_some() && is_empty(&value)?)
+                && !(self.is_state && is_empty(&value)?)
                 && field.is_default(&value)?
             {
                 defaults.push(&field.name);
@@ -305,7 +325,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a container, or a reference to it if the state already contains it.
+    /// Writes a container, or a reference to it if it was written before and must stay shared.
     fn container(
         &mut self,
         container: &Bound<'_, PyAny>,
@@ -320,17 +340,18 @@ impl Writer {
                  eq=True",
             ));
         }
-        let Some(numbers) = self.numbers.as_mut().filter(|_| has_identity) else {
+        if !(self.options.keeps_shared && has_identity) {
             self.containers += 1;
             return self.nested(container, depth, write);
-        };
-        match numbers.entry(container.as_ptr().addr()) {
+        }
+        match self.numbers.entry(container.as_ptr().addr()) {
             Entry::Occupied(earlier) => {
                 let number = earlier.get().to_be_bytes();
                 self.extension(REFERENCE, &number)
             }
             Entry::Vacant(new) => {
                 new.insert(self.containers);
+                self.recorded.push(container.clone().unbind());
                 self.containers += 1;
                 let was_in_copy = mem::take(&mut self.sharing.is_in_copy);
                 write(self, one_deeper(depth)?)?;
@@ -373,14 +394,19 @@ impl Writer {
 }
 
 /// Refuses a dataclass with an attribute that would not be stored.
-fn require_only_fields(record: &Bound<'_, PyAny>, Layout { name, fields, .. }: &Layout) -> Written {
+fn require_only_fields(
+    record: &Bound<'_, PyAny>,
+    Layout { name, fields, .. }: &Layout,
+    ignored: &[String],
+) -> Written {
     let attributes = record.getattr(intern!(record.py(), "__dict__"))?;
     for (place, (attribute, _)) in
         attributes.cast::<PyDict>().map_err(PyErr::from)?.iter().enumerate()
     {
         if !fields.get(place).is_some_and(|field| attribute.is(&field.attribute)) {
             let attribute = attribute.to_string();
-            if !fields.iter().any(|field| field.name == attribute) {
+            if !fields.iter().any(|field| field.name == attribute) && !ignored.contains(&attribute)
+            {
                 return Err(Refusal::new(format!(
                     "its attribute {attribute} is not a field of {name}"
                 )));

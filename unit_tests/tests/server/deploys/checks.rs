@@ -129,6 +129,21 @@ fn a_crash_changes_no_write_that_is_older_than_a_minute() {
 }
 
 #[test]
+fn a_check_whose_leader_has_died_is_replaced() {
+    for mut deploy in deploys(false) {
+        deploy.cluster.perform_tasks(false);
+        deploy.run_for(35_000);
+        deploy.cluster.stop(1);
+        deploy.start(2, 0);
+        deploy.start(3, 0);
+        deploy.cluster.perform_tasks(true);
+        deploy.run_for(5_000);
+        deploy.start(1, 0);
+        deploy.assert_old_fees(1);
+    }
+}
+
+#[test]
 fn a_node_that_was_down_for_a_check_waits_for_the_one_that_has_its_state() {
     for mut deploy in deploys(true) {
         deploy.stop_cleanly(2);

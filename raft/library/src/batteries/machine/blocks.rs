@@ -26,6 +26,12 @@ pub struct Blocks<T> {
 
 impl<T> Default for Blocks<T> {
     fn default() -> Self {
+        Blocks::new()
+    }
+}
+
+impl<T> Blocks<T> {
+    pub const fn new() -> Self {
         Blocks { blocks: VecDeque::new(), length: 0 }
     }
 }
@@ -98,7 +104,7 @@ impl<T: Clone + Send + Sync + 'static> Blocks<T> {
         self.blocks.back().map_or((0, 0), |last| (self.blocks.len() - 1, last.len()))
     }
 
-    fn iter_from(&self, (block, offset): Position) -> impl Iterator<Item = &T> {
+    fn iter_from(&self, (block, offset): Position) -> impl Iterator<Item = &T> + use<'_, T> {
         self.blocks.range(block..).flat_map(|block| block.iter()).skip(offset)
     }
 
@@ -170,11 +176,19 @@ impl<V: Clone + Send + Sync + 'static> Blocks<(Bytes, V)> {
         })
     }
 
+    pub fn at_or_after<'a>(
+        &'a self,
+        key: &[u8],
+    ) -> impl Iterator<Item = &'a (Bytes, V)> + use<'a, V> {
+        let (Ok(position) | Err(position)) = self.find(key);
+        self.iter_from(position)
+    }
+
     /// Returns `Ok` with the position of a key, or `Err` with the position at which to insert it.
-    fn find(&self, key: &Bytes) -> Result<Position, Position> {
-        let number = self.blocks.partition_point(|block| block[0].0 <= *key).saturating_sub(1);
+    fn find(&self, key: &[u8]) -> Result<Position, Position> {
+        let number = self.blocks.partition_point(|block| block[0].0[..] <= *key).saturating_sub(1);
         let block = self.blocks.get(number).ok_or((0, 0))?;
-        let found = block.binary_search_by(|(other, _)| other.cmp(key));
+        let found = block.binary_search_by(|(other, _)| other[..].cmp(key));
         found.map(|offset| (number, offset)).map_err(|offset| (number, offset))
     }
 }

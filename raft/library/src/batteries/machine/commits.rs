@@ -5,6 +5,7 @@
 //! can, and take the reservation over, so the oldest always succeeds. Each reservation is a lock
 //! whose token is the transaction's age.
 
+use std::collections::BTreeMap;
 use std::iter::once;
 use std::sync::Arc;
 
@@ -14,40 +15,23 @@ use super::Objects;
 use super::object::{Lease, Object};
 use crate::At;
 use crate::batteries::wire::commit::{
-    Commit, CommitOutcome, Condition, MAX_BYTES_READ, MAX_READS, MAX_RESERVATION_LEASE,
-    MAX_RESERVATIONS, MAX_WRITES, Priority, fingerprint, reservation,
+    Commit, CommitOutcome, MAX_RESERVATION_LEASE, MAX_RESERVATIONS, MAX_WRITES, Priority, Step,
+    reservation,
 };
 use crate::batteries::wire::{Kind, MAX_NAME, MAX_VALUE, Refusal, Write};
 
 impl Objects {
-    /// Returns whether all reads would still get the same replies.
-    pub(super) fn conditions_hold(&self, conditions: &[Condition]) -> bool {
-        let mut bytes = 0;
-        conditions.len() <= MAX_READS
-            && conditions.iter().all(|(name, read, expected)| {
-                self.read_object(Kind::Map, name, read.clone()).is_ok_and(|reply| {
-                    bytes += reply.len();
-                    bytes <= MAX_BYTES_READ && fingerprint(&reply) == *expected
-                })
-            })
-    }
-
     pub(super) fn commit(&mut self, at: At, commit: Commit) -> Result<CommitOutcome, Refusal> {
         if !is_within_limits(&commit) {
             return Err(Refusal::NotUnderstood);
         }
-        let Commit { conditions, writes, priority } = commit;
-        for (name, ..) in &writes {
-            if let Some(Err(Refusal::WrongKind(found))) =
-                self.live_object(name).map(|object| object.require(Kind::Map))
-            {
-                self.release(priority.as_ref());
-                return Ok(CommitOutcome::WrongKind(name.clone(), found));
-            }
+        self.release(commit.priority.as_ref());
+        if let Some(failure) = self.wrong_kind(&commit).or_else(|| self.ended_lease(&commit)) {
+            return Ok(failure);
         }
-        self.release(priority.as_ref());
+        let Commit { conditions, writes, priority, steps } = commit;
         let age = priority.as_ref().and_then(|it| it.age).unwrap_or(at.revision());
-        let older = |name: Bytes| Some((self.reserved_by(&name).filter(|it| *it < age)?, name));
+        let older = |name: Bytes| Some((self.holder(&name).filter(|it| *it < age)?, name));
         let blocker = (writes.iter())
             .flat_map(|(map, key, _)| {
                 once(None).chain(once(Some(key))).map(|it| reservation(map, it))
@@ -57,12 +41,20 @@ impl Objects {
             for (name, key, value) in writes {
                 self.write_object(at, Kind::Map, name, Write::Put(key, value))?;
             }
+            for step in steps {
+                let (name, write) = match step {
+                    Step::Push(name, item) => (name, Write::Push(item, None)),
+                    Step::Acknowledge(name, receipt) => (name, Write::Acknowledge(receipt)),
+                    Step::RequireHolder(..) => continue,
+                };
+                self.write_object(at, Kind::Queue, name, write)?;
+            }
             return Ok(CommitOutcome::Committed);
         }
         if let Some(Priority { reserve, lease, .. }) = priority {
             let end = self.now.saturating_add(lease.min(MAX_RESERVATION_LEASE));
             for name in reserve {
-                if self.reserved_by(&name).is_none_or(|holder| holder > age) {
+                if self.holder(&name).is_none_or(|holder| holder > age) {
                     self.remove(&name);
                     self.insert(name, Arc::new(Object::Lock(Some(Lease { token: age, end }))));
                 }
@@ -71,16 +63,40 @@ impl Objects {
         Ok(CommitOutcome::Conflict { age, blocker })
     }
 
+    /// Finds an object that exists with another kind, or that the commit uses as two kinds.
+    fn wrong_kind(&self, Commit { writes, steps, .. }: &Commit) -> Option<CommitOutcome> {
+        let mut kinds = BTreeMap::new();
+        let maps = writes.iter().map(|(name, ..)| (Kind::Map, name));
+        maps.chain(steps.iter().map(Step::object)).find_map(|(kind, name)| {
+            let stored = || self.live_object(name).map_or(kind, |object| object.kind());
+            let found = *kinds.entry(name).or_insert_with(stored);
+            (found != kind).then(|| CommitOutcome::WrongKind(name.clone(), found))
+        })
+    }
+
+    fn ended_lease(&self, commit: &Commit) -> Option<CommitOutcome> {
+        let has_ended = |step: &&Step| match step {
+            Step::Push(..) => false,
+            Step::Acknowledge(name, receipt) => match self.live_object(name).map(Arc::as_ref) {
+                Some(Object::Sequence(_, queue)) => queue.loans().value(&receipt.key()).is_none(),
+                _ => true,
+            },
+            Step::RequireHolder(name, token) => self.holder(name) != Some(*token),
+        };
+        let step = commit.steps.iter().find(has_ended)?;
+        Some(CommitOutcome::LeaseEnded(step.object().1.clone()))
+    }
+
     fn release(&mut self, priority: Option<&Priority>) {
         let Some(Priority { age: Some(age), release, .. }) = priority else { return };
         for name in release {
-            if self.reserved_by(name) == Some(*age) {
+            if self.holder(name) == Some(*age) {
                 self.remove(name);
             }
         }
     }
 
-    fn reserved_by(&self, name: &Bytes) -> Option<u64> {
+    fn holder(&self, name: &Bytes) -> Option<u64> {
         match **self.live_object(name)? {
             Object::Lock(lease) => lease.map(|lease| lease.token),
             _ => None,
@@ -88,12 +104,17 @@ impl Objects {
     }
 }
 
-fn is_within_limits(Commit { writes, priority, .. }: &Commit) -> bool {
+fn is_within_limits(Commit { writes, priority, steps, .. }: &Commit) -> bool {
     let are_reservations = |names: &[Bytes]| {
         let is_reservation = |name: &Bytes| name.len() == 9 && name[0] == 0xff;
         names.len() <= MAX_RESERVATIONS && names.iter().all(is_reservation)
     };
-    writes.len() <= MAX_WRITES
+    let is_storable = |step: &Step| match step {
+        Step::Push(name, item) => name.len() <= MAX_NAME && item.len() <= MAX_VALUE,
+        Step::Acknowledge(name, _) | Step::RequireHolder(name, _) => name.len() <= MAX_NAME,
+    };
+    writes.len() + steps.len() <= MAX_WRITES
+        && steps.iter().all(is_storable)
         && priority.iter().all(|it| are_reservations(&it.reserve) && are_reservations(&it.release))
         && writes.iter().all(|(name, key, value)| {
             name.len() <= MAX_NAME

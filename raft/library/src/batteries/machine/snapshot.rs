@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Objects;
 use super::object::{Lease, Object};
+use super::sequence::{Item, Loan};
 use crate::Chunks;
 use crate::batteries::wire::{self, Kind};
 
@@ -30,6 +31,10 @@ enum Record {
     Item(Bytes),
     /// A receipt and its item, from level 10 on.
     Lent(Bytes, Bytes),
+    /// An item that was leased before, and its number of attempts, from level 15 on.
+    Returned(Bytes, u32),
+    /// A receipt, its item, the number of attempts and the end of the lease, from level 15 on.
+    Loan(Bytes, Bytes, u32, u64),
 }
 
 impl Record {
@@ -39,8 +44,10 @@ impl Record {
             Record::Counter(name, _) | Record::Lock(name, ..) | Record::Collection(name, _) => {
                 name.len()
             }
-            Record::Pair(key, value) | Record::Lent(key, value) => key.len() + value.len(),
-            Record::Item(item) => item.len(),
+            Record::Pair(key, value) | Record::Lent(key, value) | Record::Loan(key, value, ..) => {
+                key.len() + value.len()
+            }
+            Record::Item(item) | Record::Returned(item, _) => item.len(),
         };
         RECORD_OVERHEAD + content
     }
@@ -79,13 +86,17 @@ fn records(name: Bytes, object: &Object) -> Box<dyn Iterator<Item = Record> + Se
             let pairs = pairs.iter_snapshot().map(|(key, value)| Record::Pair(key, value));
             Box::new(once(Record::Collection(name, *kind)).chain(pairs))
         }
-        Object::Sequence(kind, items, lent) => {
-            let lent = lent.iter_snapshot().map(|(receipt, item)| Record::Lent(receipt, item));
-            Box::new(
-                once(Record::Collection(name, *kind))
-                    .chain(items.iter_snapshot().map(Record::Item))
-                    .chain(lent),
-            )
+        Object::Sequence(kind, sequence) => {
+            let items = sequence.items.iter_snapshot().map(|Item { value, attempts }| {
+                if attempts == 0 { Record::Item(value) } else { Record::Returned(value, attempts) }
+            });
+            let loans = sequence.loans().iter_snapshot().map(|(receipt, Loan { item, end })| {
+                match item.attempts == 0 && first_end(&receipt) == Some(end) {
+                    true => Record::Lent(receipt, item.value),
+                    false => Record::Loan(receipt, item.value, item.attempts, end),
+                }
+            });
+            Box::new(once(Record::Collection(name, *kind)).chain(items).chain(loans))
         }
     }
 }
@@ -95,7 +106,8 @@ pub fn values(object: &Object) -> impl Iterator<Item = Bytes> + use<> {
     let is_set = matches!(object, Object::Table(Kind::Set, _));
     records(Bytes::new(), object).filter_map(move |record| match record {
         Record::Pair(_, value) if !is_set => Some(value),
-        Record::Item(item) | Record::Lent(_, item) => Some(item),
+        Record::Item(item) | Record::Returned(item, _) => Some(item),
+        Record::Lent(_, item) | Record::Loan(_, item, ..) => Some(item),
         _ => None,
     })
 }
@@ -114,16 +126,14 @@ pub fn restore(objects: &mut Objects, chunk: &[u8]) -> Option<()> {
                 let Object::Table(_, pairs) = last(objects)? else { return None };
                 pairs.put(key, Some(value));
             }
-            Record::Item(item) => {
-                let Object::Sequence(_, items, _) = last(objects)? else { return None };
-                items.push(item);
+            Record::Item(value) => restore_item(objects, value, 0)?,
+            Record::Returned(value, attempts) => restore_item(objects, value, attempts)?,
+            Record::Lent(receipt, value) => {
+                let end = first_end(&receipt)?;
+                restore_loan(objects, receipt, Item { value, attempts: 0 }, end)?;
             }
-            Record::Lent(receipt, item) => {
-                let name = objects.by_name.last_mut()?.0.clone();
-                let mut object = objects.remove(&name)?;
-                let Object::Sequence(.., lent) = Arc::make_mut(&mut object) else { return None };
-                lent.put(receipt, Some(item));
-                objects.insert(name, object);
+            Record::Loan(receipt, value, attempts, end) => {
+                restore_loan(objects, receipt, Item { value, attempts }, end)?;
             }
         }
     }
@@ -133,6 +143,26 @@ pub fn restore(objects: &mut Objects, chunk: &[u8]) -> Option<()> {
 fn append(objects: &mut Objects, name: Bytes, object: Object) -> Option<()> {
     let is_in_order = objects.by_name.last_mut().is_none_or(|(last, _)| *last < name);
     is_in_order.then(|| objects.insert(name, Arc::new(object)))
+}
+
+fn restore_item(objects: &mut Objects, value: Bytes, attempts: u32) -> Option<()> {
+    let Object::Sequence(_, sequence) = last(objects)? else { return None };
+    sequence.items.push(Item { value, attempts });
+    Some(())
+}
+
+fn restore_loan(objects: &mut Objects, receipt: Bytes, item: Item, end: u64) -> Option<()> {
+    let name = objects.by_name.last_mut()?.0.clone();
+    let mut object = objects.remove(&name)?;
+    let Object::Sequence(_, sequence) = Arc::make_mut(&mut object) else { return None };
+    sequence.add_loan(receipt, Loan { item, end });
+    objects.insert(name, object);
+    Some(())
+}
+
+/// Returns when the lease with this receipt ends unless it is extended.
+fn first_end(receipt: &[u8]) -> Option<u64> {
+    receipt.first_chunk().copied().map(u64::from_be_bytes)
 }
 
 fn last(objects: &mut Objects) -> Option<&mut Object> {

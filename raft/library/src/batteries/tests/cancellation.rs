@@ -46,6 +46,13 @@ async fn cancelled_calls_neither_lose_nor_repeat_nor_reorder_items() -> TestResu
         assert_eq!(despite_cancellations(|| queue.pop()).await?, a);
         assert_eq!(despite_cancellations(|| queue.pop_within(Duration::ZERO)).await?, b);
         assert_eq!((&queue.pop().await?, queue.pop().await?), (&c, None));
+        queue.push(a.as_ref().unwrap()).await?;
+        let (item, receipt) =
+            despite_cancellations(|| queue.take(LONG, Duration::ZERO)).await?.unwrap();
+        assert_eq!(
+            (&Some(item), receipt.attempts(), queue.acknowledge(receipt).await?),
+            (&a, 1, true)
+        );
         assert_eq!(despite_cancellations(|| list.remove(1)).await?, b);
         assert_eq!(despite_cancellations(|| list.pop()).await?, c);
         assert_eq!((list.pop().await?, list.pop().await?), (a, None));

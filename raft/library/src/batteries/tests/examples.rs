@@ -11,6 +11,7 @@ async fn the_examples_run_in_a_spawned_task() {
     tokio::spawn(async { examples().await.unwrap() }).await.unwrap();
 }
 
+#[rustfmt::skip] // as on the page
 async fn examples() -> TestResult {
     use raft::batteries::{Batteries, Objects};
 
@@ -27,6 +28,7 @@ async fn examples() -> TestResult {
     stock.update("pears", |count| count.map(|count| count - 1)).await?; // atomic
     assert_eq!(stock.get("pears").await?, Some(9));
     assert_eq!(stock.page(None).await?, [("pears".to_owned(), 9)]);
+    assert_eq!(stock.scan("pe", None, 100).await?, [("pears".to_owned(), 9)]); // by prefix
     assert!(stock.remove("pears").await?);
 
     let accounts = batteries.map::<String, i64>("accounts");
@@ -71,6 +73,15 @@ async fn examples() -> TestResult {
     assert!(jobs.acknowledge(receipt).await?);
     assert_eq!(jobs.pop_within(Duration::from_millis(10)).await?, None);
 
+    jobs.push("invoice").await?;
+    let (job, receipt) = jobs.take(lease, timeout).await?.expect("it was pushed");
+    let (done, emails) = (batteries.map::<String, u32>("done"), batteries.queue::<String>("emails"));
+    batteries.transact(async move |tx| {
+        tx.acknowledge(&jobs, receipt);
+        tx.insert(&done, &job, &receipt.attempts())?;
+        tx.push(&emails, "your invoice is ready")
+    }).await?;
+
     let lock = batteries.lock("migration");
     let token = lock.acquire(lease).await?; // waits until it is free
     assert_eq!(lock.try_acquire(lease).await?, None);
@@ -86,7 +97,7 @@ fn the_page_shows_these_examples_in_ten_lines_each() {
     let page = include_str!("../../../../../docs/batteries.md");
     let examples: Vec<_> =
         page.split("```").filter_map(|part| part.strip_prefix("rust\n")).collect();
-    assert_eq!(examples.len(), 9);
+    assert_eq!(examples.len(), 10);
     for example in examples {
         assert!(tested.contains(example) && example.lines().count() <= 10, "{example}");
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::encoding::{SNAPSHOT, log};
+use crate::batteries::wire::commit::{Commit, Range, Step};
 use crate::batteries::wire::{self, ItemPosition, Pair, Read, Receipt, Refusal, Taken, Write};
 use crate::batteries::{Kind, MAX_NAME, MAX_VALUE, Objects, Value};
 use crate::{At, Chunks, Level, LogIndex, LogTime, StateMachine};
@@ -29,7 +30,7 @@ const MAP: Named = (Kind::Map, "m");
 const LIST: Named = (Kind::List, "l");
 const LOCK: Named = (Kind::Lock, "x");
 
-fn request((kind, name): Named, action: impl serde::Serialize) -> Vec<u8> {
+pub fn request((kind, name): Named, action: impl serde::Serialize) -> Vec<u8> {
     wire::encode(&(kind, Bytes::from(name.to_owned()), action))
 }
 
@@ -37,20 +38,20 @@ fn result<R: Value>(reply: &[u8]) -> R {
     wire::decode::<Result<R, Refusal>>(reply).expect("a reply").expect("no refusal")
 }
 
-fn write<R: Value>(objects: &mut Objects, time: u64, object: Named, write: Write) -> R {
+pub fn write<R: Value>(objects: &mut Objects, time: u64, object: Named, write: Write) -> R {
     let mut reply = Vec::new();
     objects.advance(at(time));
     objects.apply(at(time), &request(object, write), &mut reply);
     result(&reply)
 }
 
-fn read<R: Value>(objects: &Objects, object: Named, read: Read) -> R {
+pub fn read<R: Value>(objects: &Objects, object: Named, read: Read) -> R {
     let mut reply = Vec::new();
     objects.query(&request(object, read), &mut reply);
     result(&reply)
 }
 
-fn scattered(step: u64, end: usize) -> usize {
+pub fn scattered(step: u64, end: usize) -> usize {
     (step * 7919) as usize % end
 }
 
@@ -193,14 +194,26 @@ fn what_no_handle_sends_is_refused() {
 #[test]
 fn no_damaged_byte_or_extreme_number_causes_a_panic() {
     let mut samples: Vec<Vec<u8>> = log().iter().map(|row| row.3.to_vec()).collect();
+    let receipt = Receipt { end: 14, revision: at(13).revision(), attempts: 1 };
+    let range = Range { prefix: "k".into(), after: Some("a".into()), last: Some("z".into()) };
+    let commit = Commit {
+        conditions: vec![("m".into(), Read::Range(range), (0, 0))],
+        steps: vec![Step::Push("q".into(), "v".into())],
+        ..Commit::default()
+    };
     samples.extend([
         SNAPSHOT.to_vec(),
         request(LOCK, Write::Renew(3072, u64::MAX)),
         request((Kind::Queue, "q"), Write::Take(ItemPosition::Index(u64::MAX))),
         request((Kind::Queue, "q"), Read::ItemsFrom(u64::MAX)),
         request(MAP, Read::PairsAfter(Some("k".into()))),
+        request(MAP, Write::Put(b"\xa1k"[..].into(), Some("v".into()))),
+        request(MAP, Write::Commit(Box::new(commit))),
+        request((Kind::Queue, "q"), Write::Lend(1)),
+        request((Kind::Queue, "q"), Write::Extend(receipt, u64::MAX)),
     ]);
     let mut objects = restored(&[SNAPSHOT.to_vec()]);
+    objects.raise_level(Level::NEWEST);
     let mut feed = |bytes: &[u8]| {
         objects.apply(at(13), bytes, &mut Vec::new());
         objects.query(bytes, &mut Vec::new());

@@ -20,7 +20,7 @@ fn setting(expects_absent: bool, priority: Option<Priority>) -> Vec<u8> {
     let read =
         (map.clone(), Read::Contains(key.clone()), fingerprint(&wire::answer(!expects_absent)));
     let writes = vec![(map, key, Some(Bytes::from("v")))];
-    let commit = Commit { conditions: vec![read], writes, priority };
+    let commit = Commit { conditions: vec![read], writes, priority, steps: Vec::new() };
     wire::encode(&(Kind::Map, Bytes::new(), Write::Commit(Box::new(commit))))
 }
 
@@ -77,7 +77,7 @@ fn a_reservation_holds_back_only_younger_transactions_and_ends() {
 }
 
 #[tokio::test]
-async fn every_kind_of_read_is_checked_however_the_function_ends() -> TestResult {
+async fn every_kind_of_read_sees_the_snapshot_and_is_checked_only_for_a_write() -> TestResult {
     let cluster = Cluster::of(1).await;
     let batteries = cluster.batteries(0);
     let (map, marks) = (batteries.map::<u8, u8>("map"), batteries.map::<u8, u8>("marks"));
@@ -85,20 +85,20 @@ async fn every_kind_of_read_is_checked_however_the_function_ends() -> TestResult
         map.clear().await?;
         let mut runs = 0;
         let result = batteries.transact(async |tx| {
+            map.insert(&1, &1).await?;
             let seen = match read {
                 0 => tx.get(&map, &1).await?.iter().count(),
                 1 => tx.len(&map).await? as usize,
                 _ => tx.entries(&map).await?.len(),
             };
             runs += 1;
-            map.insert(&1, &1).await?;
             if end > 0 {
                 tx.insert(&marks, &end, &(seen as u8))?;
             }
             if end == 2 { Err(Error::TooLarge(seen)) } else { Ok(seen) }
         });
-        assert_eq!(result.await, if end == 2 { Err(Error::TooLarge(1)) } else { Ok(1) });
-        assert_eq!(runs, 2);
+        assert_eq!(result.await, [Ok(0), Ok(1), Err(Error::TooLarge(0))][end as usize]);
+        assert_eq!(runs, if end == 1 { 2 } else { 1 });
     }
     assert_eq!(marks.page(None).await?, [(1, 1)]);
     Ok(())
@@ -135,6 +135,7 @@ async fn a_transaction_sees_its_own_writes_and_fails_as_a_whole() -> TestResult 
     let overtaken = batteries.transact(async |tx| {
         runs += 1;
         tx.get(&map, &1).await?;
+        tx.remove(&map, &2)?;
         map.insert(&1, &runs.to_string()).await
     });
     assert_eq!((overtaken.await, runs), (Err(Error::Conflict), MAX_ATTEMPTS));
@@ -216,7 +217,7 @@ async fn without_a_majority_timeouts_hold_and_a_lock_is_reported_lost() -> TestR
     let batteries = Batteries::new(cluster.node(0)).with_patience(Duration::MAX);
     let (lock, short) = (batteries.lock("lock"), Duration::from_millis(100));
     let token = lock.acquire(LONG).await?;
-    let mut hold = batteries.lock("held").hold(Duration::from_secs(2)).await?;
+    let hold = batteries.lock("held").hold(Duration::from_secs(2)).await?;
     cluster.stop(1).await;
     cluster.stop(2).await;
     let queue = batteries.queue::<u8>("queue");
