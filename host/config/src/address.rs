@@ -16,6 +16,7 @@ pub const SENTINEL_PORT_OFFSET: u16 = 20_000;
 
 /// Description of a valid address, for errors.
 const FORM: &str = "HOST:PORT, such as \"127.0.0.1:7001\"";
+/// The resolver also accepts forms such as 127.1 and 010.0.0.1, which can name an unintended host.
 const IPV4_FORM: &str =
     "an IPv4 address (four numbers from 0 to 255, without leading zeros) or a host name";
 
