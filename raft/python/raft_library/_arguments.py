@@ -6,7 +6,9 @@ import types
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, TypeVar
 
+from ._queues import Delivery
 from ._values import IMMUTABLE, attributes_of
+from ._watches import Change
 
 T = TypeVar("T")
 
@@ -36,7 +38,7 @@ def _copy(value: Any, copies: dict[int, Any]) -> Any:
         new = value.copy()
     elif isinstance(value, tuple) and (cls is tuple or attributes_of(cls)):
         new = tuple.__new__(cls, [_copy(part, copies) for part in value])
-    elif attributes := attributes_of(cls):
+    elif attributes := ("__dict__",) if cls in (Delivery, Change) else attributes_of(cls):
         new = copies[id(value)] = copy.copy(value)
         for name in attributes:
             part = getattr(value, name, None)

@@ -5,14 +5,14 @@ later release, so the cluster records the default with which that field was firs
 """
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import MISSING
 from typing import Any
 
 from . import _native
 from ._calls import Call
 from ._errors import OutcomeUnknown, Unavailable
-from ._records import Tolerance
+from ._records import Tolerance, Undecoded
 
 # The dictionary that maps "Class.field" to the pair of that name and the encoded default.
 DEFAULTS = "raft_library.defaults"
@@ -47,14 +47,21 @@ class Client:
             if record is None:
                 return default
             self.defaults[field] = _native.decode(record)[1]
-        return self.decode(self.defaults[field])
+        return decode_default(self.defaults[field], default, self.decode)
 
 
 def encode_default(default: object) -> bytes | None:
     """Encode a default, unless there is none or it cannot be stored."""
+    if isinstance(default, Undecoded):
+        return default.encoded
     with contextlib.suppress(TypeError):
         return None if default is MISSING else _native.encode(default, "default", True)
     return None
+
+
+def decode_default(recorded: bytes, like: object, decode: Callable[[bytes], Any]) -> Any:
+    """Return a recorded default in a form that can be compared with the value `like`."""
+    return Undecoded(recorded) if isinstance(like, Undecoded) else decode(recorded)
 
 
 @contextlib.contextmanager

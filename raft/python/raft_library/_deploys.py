@@ -4,7 +4,7 @@ import os
 from typing import Any, NamedTuple
 
 from . import _native
-from ._client import DEFAULTS
+from ._client import DEFAULTS, decode_default, encode_default
 from ._records import Tolerance
 from ._replicated import Replicated, Runner
 
@@ -37,7 +37,9 @@ def check_deploy(cls: type[Replicated], data: str | os.PathLike[str]) -> Checked
         return _native.decode(value, Tolerance.DEFAULTS, first_default)
 
     def first_default(field: str, default: Any) -> Any:
-        return decode(recorded[field]) if field in recorded else default
+        if field not in recorded and (encoded := encode_default(default)):
+            recorded[field] = encoded  # as a node would
+        return decode_default(recorded[field], default, decode) if field in recorded else default
 
     for name, value in values:
         try:

@@ -170,7 +170,7 @@ class Dict(Object, MutableMapping[str, Any]):
             raise KeyError(key)
 
     def __contains__(self, key: object) -> bool:
-        return type(key) is str and self.contains(key)
+        return isinstance(key, str) and self.contains(key)
 
     def __len__(self) -> int:
         return self.size()

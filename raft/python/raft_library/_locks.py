@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import functools
+import inspect
 import logging
 import sys
 import time
@@ -217,7 +218,10 @@ class RunExclusively:
         """Run a function, which must return soon after `hold.is_lost` has become true."""
 
         async def run(hold: Hold) -> R:
-            return task(hold)
+            if inspect.iscoroutine(result := task(hold)) or inspect.isgenerator(result):
+                result.close()
+                raise TypeError("the task would run without its lock; use run_exclusively.aio")
+            return result
 
         return complete(self._repeat(blocking, _sleep, Lock(self._client, name, lease), run))
 

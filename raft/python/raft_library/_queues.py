@@ -2,6 +2,7 @@
 
 import functools
 import queue
+import threading
 from typing import Any
 
 from ._calls import Call, Releasing, Taking
@@ -29,20 +30,26 @@ class Queue(Object):
             queue.Empty: There was no item for `timeout` seconds.
             TypeError: This program cannot decode the item, and has put it back at the end.
         """
-        put_back: list[Call[None]] = []  # the result can be requested more than once
+        give_back = functools.partial(self._client.native.put_back, self._name)
+        failures: list[Exception] = []  # the result can be requested more than once
 
         def convert(item: bytes | None) -> Any:
             if item is None:
                 raise queue.Empty
-            try:
-                return self._client.decode(item)
-            except (TypeError, Unavailable):
-                if not put_back:
-                    put_back.append(self._call("QueuePut", item))
-                put_back[0].result()
-                raise
+            if not failures:
+                try:
+                    return self._client.decode(item)
+                except Unavailable as error:
+                    failures.append(error)
+                    give_back(item)
+                except TypeError as error:
+                    failures.append(error)
+                    try:
+                        self._call("QueuePut", item).result()
+                    except Unavailable:
+                        give_back(item)
+            raise failures[0]
 
-        give_back = functools.partial(self._client.native.put_back, self._name)
         return Taking(self._start("QueueGet", timeout_of(timeout)), convert, give_back)
 
     @operation
@@ -82,7 +89,7 @@ class Delivery:
     def __init__(self, source: Queue, encoded: bytes, receipt: bytes, attempts: int) -> None:
         self.attempts = attempts
         self._queue, self._encoded, self._receipt = source, encoded, receipt
-        self._is_settled = False
+        self._settled = threading.Event()  # the copies for transactions share it
 
     @functools.cached_property
     def item(self) -> Any:
@@ -105,7 +112,8 @@ class Delivery:
         return self._queue._call("QueueExtend", self._receipt, lease_of(lease))
 
     def _on_settled(self, was_leased: bool) -> bool:
-        self._is_settled |= was_leased
+        if was_leased:
+            self._settled.set()
         return was_leased
 
     def __enter__(self) -> Any:
@@ -121,6 +129,6 @@ class Delivery:
         await self._exit(awaiting, kind)
 
     async def _exit(self, wait: Wait, raised: type[BaseException] | None) -> None:
-        if raised is None and not self._is_settled:
+        if raised is None and not self._settled.is_set():
             lease = f"the lease on an item of {self._queue._name!r}"
             await end_lease(wait, self.acknowledge.submit, lease, None)

@@ -52,6 +52,12 @@ class Default(NamedTuple):
     factory: Callable[[], Any] | None = None
 
 
+class Undecoded(NamedTuple):
+    """The value of a field that a class lacks, if this program cannot decode it."""
+
+    encoded: bytes
+
+
 def is_empty(value: object) -> bool:
     """Return whether a value is None, zero or false, or has no elements."""
     return value is None or (isinstance(value, _MAY_BE_EMPTY) and not value)
@@ -130,7 +136,8 @@ def layout_of(cls: Any, fields: dict[str, Default]) -> _native.Layout:
         has_identity=has_identity,
         # A model also keeps its cached properties there.
         has_dict=not model and cls.__dictoffset__ != 0,
-        caches=[name for name in dir(cls) if _is_cached_property(cls, name)],
+        # `Box[int](1)` notes its type there.
+        caches=["__orig_class__", *(name for name in dir(cls) if _is_cached_property(cls, name))],
         further_fields=_model_parts(tuple(fields)) if model else None,
     )
 
@@ -200,7 +207,9 @@ def build(
         if not cls.__pydantic_root_model__:
             allows_extra = cls.model_config.get("extra") == "allow"
             values["__pydantic_extra__"] = extra if extra or allows_extra else None
-            values["__pydantic_private__"] = _private_attributes(cls, private, first)
+        private = _private_attributes(cls, private, first)
+        if private or not cls.__pydantic_root_model__:
+            values["__pydantic_private__"] = private
     for name, value in values.items():
         object.__setattr__(instance, name, value)
     return instance

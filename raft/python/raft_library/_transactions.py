@@ -119,9 +119,9 @@ class TransactionDict(MutableMapping[str, Any]):
         return value
 
     def __contains__(self, key: object) -> bool:
-        if type(key) is not str:
+        if not isinstance(key, str):
             return False
-        if key in self._values:
+        if checked("key", key, str) in self._values:
             return self._values[key] is not _ABSENT
         return self._stored(key) is not None
 
@@ -217,7 +217,7 @@ async def transact(
                 await _record_defaults(client, wait)
             if await commit():
                 for delivery in run._acknowledged:
-                    delivery._is_settled = True
+                    delivery._settled.set()
                 return result
     finally:
         native.close()

@@ -136,7 +136,11 @@ class DictWatch(Watch[Change]):
             return Change("reset")
         if value is None:
             return Change("deleted", key)
-        return Change("set", key, self._client.decode(value))
+        try:
+            return Change("set", key, self._client.decode(value))
+        except Unavailable:
+            self._rows.appendleft((key, value))
+            raise
 
 
 class QueryWatch(Watch[R]):

@@ -186,6 +186,8 @@ def test_an_exclusive_task_survives_only_a_group_of_outages(
     with pytest.raises(TypeError, match="is a counter"):
         node.run_exclusively("visits", task)
     assert "the task 'visits' has failed" in caplog.text
+    with pytest.raises(TypeError, match=r"use run_exclusively\.aio"):
+        _ = node.run_exclusively("task", lambda _: asyncio.sleep(0))
 
 
 def test_a_paused_holder_knows_at_once_that_its_hold_is_lost(site: Site) -> None:

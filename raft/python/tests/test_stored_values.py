@@ -5,13 +5,15 @@ import datetime
 import functools
 import random
 from typing import Any
+from unittest import mock
 
 import freezegun
+import pydantic
 import pytest
-from apps import Guest, Job, Store
-from harness import Site
+from apps import Guest, Job, Point, Store
+from harness import TIMEOUT, Site
 from test_deploys import KINDS, changing
-from test_values import generate
+from test_values import generate, new_enum
 
 import raft_library as raft
 from raft_library._native import decode
@@ -82,6 +84,63 @@ def test_a_field_can_go_once_all_values_hold_its_new_default(site: Site) -> None
     release()
     check_deploy(Store, site.options(0)["data"])
     assert [it.total for it in site.start(Store).dict("orders").values()] == [1, 2]
+
+
+@pytest.mark.parametrize("new", KINDS)
+@pytest.mark.parametrize("old", KINDS)
+def test_a_shared_object_survives_another_kind_of_class(old: str, new: str) -> None:
+    stored = encode_stored([changing(old)(a=1)] * 2, "value")
+    changing(new)
+    assert [each.a for each in decode(stored)] == [1, 1]
+
+
+def test_a_program_needs_no_type_of_a_field_that_it_drops(site: Site) -> None:
+    priority: Any = raft.register(new_enum("Priority", "NORMAL HIGH"))
+    cls = changing("dataclass", b=(priority.NORMAL, Point(1)))
+    with site.start(Store) as node:
+        node.dict("orders").update(a=[cls(a=1), shared := [2], shared], b=cls(1, (priority.HIGH,)))
+    raft.register(new_enum("Priority", "OTHER"))
+    changing("dataclass")
+    orders = site.start(Store).dict("orders")
+    first, second, third = orders["a"]
+    assert (first.a, second) == (1, [2]) and second is third
+    with pytest.raises(TypeError, match="Priority has no member"):
+        orders["b"]
+
+
+def test_a_check_finds_a_removed_field_that_had_two_defaults(site: Site) -> None:
+    for default in 3, 5:
+        cls = changing("dataclass", b=default)
+        with site.start(Store) as node:
+            node.dict("orders")[str(default)] = cls(a=1)
+    changing("dataclass")
+    with pytest.raises(AssertionError, match="has no field b"):
+        check_deploy(Store, site.options(0)["data"])
+
+
+def test_an_outage_while_a_default_is_recorded_loses_nothing(
+    node: raft.Node[Store], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    changes = node.dict("orders").watch()
+    node.dict("orders")["key"] = 1
+    node.queue("jobs").put(2)
+    changes.get(TIMEOUT)
+    with monkeypatch.context() as patch:
+        patch.setattr(node._client, "decode", mock.Mock(side_effect=raft.Unavailable))
+        for read in changes.get, node.queue("jobs").get:
+            with pytest.raises(raft.Unavailable):
+                read(TIMEOUT)
+    assert (changes.get(TIMEOUT).value, node.queue("jobs").get(TIMEOUT)) == (1, 2)
+
+
+def test_a_root_model_keeps_its_private_attributes() -> None:
+    @raft.register
+    class Tags(pydantic.RootModel[list[str]]):
+        _owner: str = ""
+
+    tags = Tags(["a"])
+    tags._owner = "ada"
+    assert decode(encode_stored(tags, "value")) == tags
 
 
 @raft.register

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import csv
 import functools
+import http
 import logging
 import random
 from collections.abc import Callable, MutableMapping
@@ -118,6 +119,19 @@ def test_each_run_gets_its_own_copies(node: raft.Node[Store], how: str) -> None:
     else:
         node.transact((lambda job, it: place(it, job.tags)).__get__(Job("bound", given)))
     assert (node.dict("orders")["key"], given[0]) == (change(new_order()), new_order())
+
+
+def test_each_run_gets_its_own_copy_of_a_taken_item(node: raft.Node[Store]) -> None:
+    def finish(transaction: raft.Transaction, delivery: raft.Delivery) -> None:
+        with_one_conflict(node, transaction)
+        delivery.item.append("done")
+        transaction.acknowledge(delivery)
+        transaction.dict("orders")["key"] = delivery.item
+
+    node.queue("jobs").put([])
+    with (delivery := node.queue("jobs").take(lease=TIMEOUT)) as item:
+        node.transact(finish, delivery)
+    assert (node.dict("orders")["key"], item) == (["done"], [])
 
 
 def test_what_a_run_would_use_up_is_refused(node: raft.Node[Store]) -> None:
@@ -268,6 +282,7 @@ def test_mistakes_are_named(node: raft.Node[Store]) -> None:
         (lambda _: node.transact(print), RuntimeError, "must not use a node"),
         (lambda _: escaped.update(key=1), RuntimeError, "has ended"),
         (lambda it: it.dict("counter").update(key=1), TypeError, "is a counter"),
+        (lambda it: http.HTTPMethod.GET in it.dict("items"), TypeError, "key must be str"),
         (lambda it: it.dict("items").get(1), TypeError, "key must be str"),  # type: ignore[call-overload]
         (
             lambda it: it.dict("items").update(dict.fromkeys("abcde", bytes(10**6))),

@@ -6,11 +6,11 @@ use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyBytes, PyDict, PyFrozenSet, PyInt, PyList, PySet, PyTuple};
 use rmp::{Marker, decode};
 
-use super::layout::Layout;
+use super::layout::{Field, Layout};
 use super::registry::registry;
 use super::{
     BIG_INTEGER, DATACLASS, FROZENSET, MAX_STATE_DEPTH, Pace, RECORD, REFERENCE, SET, TUPLE,
-    extension,
+    extension, skip_header,
 };
 
 pub(super) fn value<'py>(
@@ -38,7 +38,8 @@ pub(super) fn value<'py>(
 struct Reader<'py, 'a> {
     py: Python<'py>,
     rest: &'a [u8],
-    /// The lists, dicts and records so far, for references.
+    /// The lists, dicts and records so far, for references. `None` stands for one that does not
+    /// exist yet, or that was skipped.
     containers: Vec<Bound<'py, PyAny>>,
     tolerance: u8,
     first_default: Option<Bound<'py, PyAny>>,
@@ -79,7 +80,12 @@ impl<'py, 'a> Reader<'py, 'a> {
                 Some((BIG_INTEGER, digits)) => py.get_type::<PyInt>().call1((text(digits)?, 16)),
                 Some((REFERENCE, number)) => {
                     let number = u32::from_be_bytes(number.try_into().map_err(invalid)?);
-                    self.containers.get(number as usize).cloned().ok_or(()).map_err(invalid)
+                    let target = self.containers.get(number as usize).ok_or(()).map_err(invalid)?;
+                    let why = "it refers to an object that is dropped, or that is now immutable \
+                               and contains itself";
+                    (!target.is_none())
+                        .then(|| target.clone())
+                        .ok_or_else(|| PyTypeError::new_err(why))
                 }
                 Some((kind, data))
                     if let Some(parse) = registry(py)?.parsers.bind(py).get_item(kind)? =>
@@ -124,12 +130,13 @@ impl<'py, 'a> Reader<'py, 'a> {
             true => registry.new.bind(py).call1((cls,))?,
             false => py.None().into_bound(py),
         };
+        let number = self.containers.len();
         self.containers.push(blank.clone());
         let marks = if has_marks { decode::read_array_len(&mut self.rest) } else { Ok(0) };
         let marks =
             (0..marks.map_err(invalid)?).map(|_| self.text()).collect::<PyResult<Vec<_>>>()?;
         let stored = (0..decode::read_map_len(&mut self.rest).map_err(invalid)?)
-            .map(|_| Ok((self.text()?, self.value(depth)?)))
+            .map(|_| self.field(fields, depth))
             .collect::<PyResult<Vec<_>>>()?;
         if *is_dataclass
             && stored.iter().map(|(name, _)| *name).eq(fields.iter().map(|it| &it.name))
@@ -141,7 +148,28 @@ impl<'py, 'a> Reader<'py, 'a> {
         }
         let arguments =
             (cls, blank, stored.into_py_dict(py)?, marks, self.tolerance, &self.first_default);
-        registry.module.bind(py).call_method1("fill", arguments)
+        self.containers[number] = registry.module.bind(py).call_method1("fill", arguments)?;
+        Ok(self.containers[number].clone())
+    }
+
+    /// Reads the name and the value of a field. If the class lacks the field, the program may lack the
+    /// type of its value too, so that is returned as `Undecoded` if it cannot be read.
+    fn field(&mut self, known: &[Field], depth: usize) -> PyResult<(&'a str, Bound<'py, PyAny>)> {
+        let name = self.text()?;
+        let (start, containers) = (self.rest, self.containers.len());
+        let is_unknown = || !name.starts_with("__") && known.iter().all(|it| it.name != name);
+        let value = match self.value(depth) {
+            Err(error) if error.is_instance_of::<PyTypeError>(self.py) && is_unknown() => {
+                self.rest = start;
+                let skipped = skip_value(&mut self.rest).ok_or(()).map_err(invalid)?;
+                self.containers.truncate(containers);
+                self.containers.resize(containers + skipped, self.py.None().into_bound(self.py));
+                let bytes = &start[..start.len() - self.rest.len()];
+                self.py.import("raft_library._records")?.call_method1("Undecoded", (bytes,))?
+            }
+            value => value?,
+        };
+        Ok((name, value))
     }
 
     fn layout(&mut self, name: &str) -> PyResult<Bound<'py, Layout>> {
@@ -163,6 +191,28 @@ impl<'py, 'a> Reader<'py, 'a> {
     fn take(&mut self, length: u32) -> PyResult<&'a [u8]> {
         self.rest.split_off(..length as usize).ok_or(()).map_err(invalid)
     }
+}
+
+/// Skips a value, and returns the number of its lists, dicts and records.
+fn skip_value(rest: &mut &[u8]) -> Option<usize> {
+    let (mut values, mut containers, mut marks) = (1_u64, 0_usize, 0);
+    while values > 0 {
+        let mut items = *rest;
+        if let Ok(length) = decode::read_array_len(&mut items) {
+            values += u64::from(length);
+            // A record is counted by the map of its fields.
+            match extension(&mut items).filter(|_| length > 0) {
+                Some((TUPLE | SET | FROZENSET, _)) => {}
+                Some((DATACLASS | RECORD, _)) => marks += usize::from(length == 3),
+                _ => containers += 1,
+            }
+        } else if let Ok(length) = decode::read_map_len(&mut { *rest }) {
+            (values, containers) = (values + 2 * u64::from(length), containers + 1);
+        }
+        skip_header(rest)?;
+        values -= 1;
+    }
+    containers.checked_sub(marks)
 }
 
 fn text(bytes: &[u8]) -> PyResult<&str> {
