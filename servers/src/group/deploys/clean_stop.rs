@@ -67,6 +67,10 @@ impl Deploys {
         if last > stop.acknowledged && view.now < stop.began + MAX_WAIT && is_last_follower(view) {
             (stop.acknowledged, stop.is_saving) = (last, false);
         }
+        if !makes_checks(view, applier) && stop.is_saved(applier, snapshots) {
+            let last_change = stop.last_change(applier);
+            applier.deployment.verifier_mut().into_iter().for_each(|it| it.vouch_for(last_change));
+        }
         if stop.is_saving {
             return StopStep::Save;
         }

@@ -129,6 +129,20 @@ fn a_crash_changes_no_write_that_is_older_than_a_minute() {
 }
 
 #[test]
+fn a_crashed_follower_does_not_override_two_clean_stops() {
+    for mut deploy in deploys(false) {
+        deploy.cluster.stop(2);
+        assert_eq!((deploy.stop_cleanly(3), deploy.stop_cleanly(1)), (None, None));
+        deploy.start(2, 1);
+        deploy.run_for(5_000);
+        deploy.start(3, 1);
+        deploy.run_for(5_000);
+        deploy.start(1, 1);
+        deploy.assert_old_fees(1);
+    }
+}
+
+#[test]
 fn a_check_whose_leader_has_died_is_replaced() {
     for mut deploy in deploys(false) {
         deploy.cluster.perform_tasks(false);

@@ -271,6 +271,16 @@ impl Verifier {
         self.agreed_at
     }
 
+    /// Counts a digest that covers `last_change` as a finished check, if this node has confirmed it.
+    /// A follower does so once it has stored that state, since it may exit before its leader has
+    /// finished the check, and then be the only node that can tell a successor about it.
+    pub fn vouch_for(&mut self, last_change: LogIndex) {
+        let confirmed = self.records.last_digest(last_change, self.agreed_at);
+        if let Some(record) = confirmed.filter(|it| it.has_digest() && !it.is_finished) {
+            self.records.finish_check(record.index);
+        }
+    }
+
     /// Notes that a follower has had this leader's state after `index`.
     pub fn on_follower_agreed(&mut self, index: LogIndex) {
         self.agreed_at = self.agreed_at.max(index);
