@@ -161,6 +161,17 @@ fn after_a_killed_import_nothing_is_served_and_the_same_command_goes_on() {
 }
 
 #[test]
+fn expired_keys_are_not_counted_as_imported() {
+    let (cluster, directory) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
+    let file = directory.path().join("appendonly.aof");
+    let lines = "SET lasting 1; SET over 1 PXAT 1000; SELECT 3; SET later 1 EX 1000; SET old 1; \
+                 PEXPIREAT old 1000; SET kept 1 PXAT 1000; PERSIST kept";
+    fs::write(&file, commands(lines)).unwrap();
+    let said = done(&import(&cluster, &file).output().unwrap());
+    assert!(said.contains(": 3 keys; 2 more had expired\n"), "{said}");
+}
+
+#[test]
 fn a_cluster_that_is_restored_from_one_with_a_link_takes_writes() {
     let (cluster, directory) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
     let (backup, new) = (directory.path().join("backup"), directory.path().join("new"));

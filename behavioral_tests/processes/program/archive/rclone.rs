@@ -71,6 +71,9 @@ fn a_wrong_password_changes_nothing_and_one_damaged_backup_stops_nothing() {
         ("obfuscate", "vault:raft/daily"),
         ("standard", "chunks:raft"),
         ("standard", "vault:raft"),
+        ("standard", "shop:"),
+        ("obfuscate", "shop:"),
+        ("standard", "both:daily"),
     ] {
         let directory = tempfile::tempdir().unwrap();
         let run = |password: &str, words: &str| {
@@ -81,14 +84,17 @@ fn a_wrong_password_changes_nothing_and_one_damaged_backup_stops_nothing() {
                 ("RCLONE_CONFIG_VAULT_PASSWORD", password.trim()),
                 ("RCLONE_CONFIG_VAULT_FILENAME_ENCRYPTION", names),
                 ("RCLONE_CONFIG_CHUNKS_TYPE", "chunker"),
-                ("RCLONE_CONFIG_CHUNKS_REMOTE", "vault:"),
+                ("RCLONE_CONFIG_CHUNKS_REMOTE", "vault:chunks"),
+                ("RCLONE_CONFIG_SHOP_TYPE", "alias"),
+                ("RCLONE_CONFIG_SHOP_REMOTE", "vault:shop"),
+                ("RCLONE_CONFIG_BOTH_TYPE", "union"),
+                ("RCLONE_CONFIG_BOTH_UPSTREAMS", "shop:a shop:b"),
             ]);
             command.output().unwrap()
         };
         done(&run(&right, "backup --keep 1 --to"));
         let stored = files_below(directory.path());
-        let archive = (names == "off").then_some("archive");
-        for words in ["backup --keep 1 --to"].into_iter().chain(archive) {
+        for words in ["backup --keep 1 --to", "archive"] {
             failed(&run(&wrong, words), 69, "check the password");
             assert_eq!(files_below(directory.path()), stored, "{names} {place} {words}");
         }

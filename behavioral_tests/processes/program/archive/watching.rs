@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 use super::{Archive, warns, within};
 use crate::common::cluster::{Cluster, await_some, ok};
-use crate::common::{Process, raft};
+use crate::common::{Process, namespace, raft};
 use crate::program::output::{done, failed, run};
 
 fn reported(cluster: &Cluster, node: usize) -> Option<u64> {
@@ -126,4 +126,30 @@ fn a_rotated_password_is_read_again_and_a_refused_one_ends_the_archiver() {
     rotate("unknown");
     std::thread::sleep(std::time::Duration::from_secs(20)); // the documented time of refusals
     assert_eq!(archiver.exit_code(), Some(1));
+}
+
+#[test]
+#[ignore = "needs the right to mount"]
+fn an_archiver_continues_what_a_late_mount_brings() {
+    if !namespace::is_inside(&[]) {
+        return;
+    }
+    let cluster = Cluster::start_new(1, &[]);
+    // The share was left by an archiver that has crashed, by one that has stopped, or is empty.
+    for ending in [Some(Signal::KILL), Some(Signal::TERM), None] {
+        let (share, mount_point) = (Archive::new(), Archive::new());
+        if let Some(signal) = ending {
+            let mut earlier = share.start(&cluster, &[]);
+            earlier.signal(signal);
+            earlier.exit_code();
+        }
+        let mut archiver = mount_point.start(&cluster, &[]);
+        let paths = [share.0.path(), mount_point.0.path()];
+        done(&Command::new("mount").arg("--bind").args(paths).output().unwrap());
+        archiver.log_where(|line| line.contains("mounted or unmounted"));
+        share.set(&cluster, "after");
+        archiver.signal(Signal::TERM);
+        assert_eq!(archiver.exit_code(), Some(0));
+        done(&Command::new("umount").arg(paths[1]).output().unwrap());
+    }
 }

@@ -13,9 +13,8 @@ use console::text;
 use super::continuity::ReadOutcome;
 use super::environment::{Environment, ReadError};
 use super::maintenance::Counters;
-use super::session::{OwnedDirectory, Session};
+use super::session::{OwnedDirectory, Session, StoreProgress};
 use super::settings::ArchiverSettings;
-use super::writer::other_archiver_error;
 use crate::formats::catalog::{History, Piece};
 use crate::formats::damage::Report;
 use crate::formats::head::Head;
@@ -114,6 +113,8 @@ pub struct Archiver {
     /// Whether the login and the storage have worked once, so that later errors are not
     /// configuration mistakes.
     has_started: bool,
+    /// Whether another process may have written despite the lock, as on some network file systems.
+    distrusts_lock: bool,
     cluster_outage: Option<Outage>,
     storage_outage: Option<Outage>,
     stopping_since: Option<Duration>,
@@ -130,6 +131,7 @@ impl Archiver {
             settings,
             phase: Phase::Starting(None),
             has_started: false,
+            distrusts_lock: false,
             cluster_outage: None,
             storage_outage: None,
             stopping_since: None,
@@ -235,7 +237,7 @@ impl Archiver {
         let is_other =
             |head: &Head| !["", &self.name, dead.unwrap_or_default()].contains(&&*head.archiver);
         match Head::read(&place, &listing)? {
-            Some(head) if lock.is_none() && is_other(&head) => {
+            Some(head) if (lock.is_none() || self.distrusts_lock) && is_other(&head) => {
                 log::info!("checking whether {} is still archiving", text::plain(&head.archiver));
                 let usual =
                     ArchiverSettings { interval: None, ..self.settings }.interval(place.is_remote);
@@ -318,9 +320,23 @@ impl Archiver {
         {
             return self.finish_session(session, then, environment);
         }
-        self.store(&mut session, false, environment)?;
+        if self.store(&mut session, false, environment)? == StoreProgress::Displaced {
+            return self.reopen(&session);
+        }
         self.phase = Phase::Writing(session);
         Continue(pause)
+    }
+
+    /// Gives a displaced session up. Opening the directory again shows whether another archiver is
+    /// alive, and otherwise resumes at the end of what is there now.
+    fn reopen(&mut self, session: &Session) -> Step {
+        log::warn!(
+            "{} no longer holds what this archiver has written last, so it is opened again; was a \
+             volume mounted or unmounted there, or has a second archiver started?",
+            session.place
+        );
+        (self.phase, self.distrusts_lock) = (Phase::Starting(None), true);
+        Continue(POLL_INTERVAL)
     }
 
     fn after_rollback(&mut self, session: &Session) -> AfterSession {
@@ -339,20 +355,20 @@ impl Archiver {
         AfterSession::Start(Some(next))
     }
 
-    /// Lets the session store what it has read. Returns whether its last round is complete.
+    /// Lets the session store what it has read.
     fn store(
         &mut self,
         session: &mut Session,
         is_last: bool,
         environment: &mut dyn Environment,
-    ) -> ControlFlow<Result<(), Failure>, bool> {
+    ) -> ControlFlow<Result<(), Failure>, StoreProgress> {
         let stored = session.store(is_last, environment);
         self.storage_outage.take_if(|_| session.failure.is_none());
         match stored {
-            Ok(is_done) => Continue(is_done),
+            Ok(progress) => Continue(progress),
             Err(failure) => self
                 .on_failure(failure, environment.now())
-                .map_or(Continue(false), |it| Break(Err(it))),
+                .map_or(Continue(StoreProgress::Ongoing), |it| Break(Err(it))),
         }
     }
 
@@ -364,7 +380,10 @@ impl Archiver {
         then: AfterSession,
         environment: &mut dyn Environment,
     ) -> Step {
-        let is_done = self.store(&mut session, true, environment)?;
+        let is_done = match self.store(&mut session, true, environment)? {
+            StoreProgress::Displaced => return self.reopen(&session),
+            progress => progress == StoreProgress::Finished,
+        };
         let is_late =
             self.stopping_since.is_some_and(|since| environment.now() - since >= STOP_TIMEOUTS[1]);
         match then {
@@ -413,6 +432,13 @@ impl Archiver {
         );
         (refused_for >= CREDENTIAL_REFUSAL_TIMEOUTS[1]).then_some(failure)
     }
+}
+
+fn other_archiver_error(place: &Place, head: &Head) -> Failure {
+    let other = text::plain(&head.archiver);
+    let text =
+        format!("another archiver writes to {place}: {other}; stop it, or use another place");
+    Failure::new(exit::CANNOT_CREATE, text)
 }
 
 fn incomplete_archive_error(why: &str) -> Failure {

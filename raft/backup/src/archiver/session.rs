@@ -17,7 +17,7 @@ use super::environment::{Environment, LogRead, ReadError, Task};
 use super::maintenance::{Counters, Maintenance};
 use super::retention;
 use super::settings::ArchiverSettings;
-use super::writer::{PieceMerger, WriteRound};
+use super::writer::{PieceMerger, RoundOutcome, WriteRound};
 use crate::formats::catalog::{Catalog, History, Piece, PieceKind};
 use crate::formats::content::KeyLocation;
 use crate::formats::damage::Report;
@@ -46,12 +46,21 @@ pub struct OwnedDirectory {
     pub head: Option<Head>,
 }
 
+/// How far a session has got with storing what it has read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum StoreProgress {
+    Ongoing,
+    /// The last round is complete.
+    Finished,
+    /// The session cannot go on: see [`RoundOutcome::Displaced`].
+    Displaced,
+}
+
 /// The state of an archiver while it owns the directory of one history.
 pub struct Session {
     pub history: History,
     pub place: Place,
     _lock: Option<File>,
-    own: String,
     interval: Duration,
     follower: LogFollower,
     merger: PieceMerger,
@@ -60,7 +69,7 @@ pub struct Session {
     head: Head,
     /// The round that is in progress or awaits a retry, and when it first began.
     round: Option<(Arc<WriteRound>, Duration)>,
-    storing: Task<Result<(), Failure>>,
+    storing: Task<Result<RoundOutcome, Failure>>,
     next_round: Duration,
     /// The newest digest that the cluster has reported for an entry that was read.
     digest: Option<RecordedDigest>,
@@ -148,7 +157,6 @@ impl Session {
             history,
             place,
             _lock: lock,
-            own: own.to_owned(),
             interval,
             follower,
             merger: PieceMerger::default(),
@@ -338,17 +346,17 @@ impl Session {
     }
 
     /// Handles the result of a finished round, and starts the next one if it is due. With
-    /// `is_last`, the round is due at once, and releases the archive for the next archiver. Returns
-    /// whether that last round is complete.
+    /// `is_last`, the round is due at once, and releases the archive for the next archiver.
     pub fn store(
         &mut self,
         is_last: bool,
         environment: &mut dyn Environment,
-    ) -> Result<bool, Failure> {
+    ) -> Result<StoreProgress, Failure> {
         let now = environment.now();
         match self.storing.finished() {
             None => {}
-            Some(Ok(())) => {
+            Some(Ok(RoundOutcome::Displaced)) => return Ok(StoreProgress::Displaced),
+            Some(Ok(RoundOutcome::Stored)) => {
                 let (round, _) = self.round.take().expect("it was under way");
                 self.head = round.head.clone();
                 self.maintenance.delete_later(&round.covered);
@@ -357,7 +365,7 @@ impl Session {
                     self.next_round = now;
                 }
                 if self.head.archiver.is_empty() {
-                    return Ok(true);
+                    return Ok(StoreProgress::Finished);
                 }
             }
             Some(Err(failure)) => {
@@ -376,11 +384,11 @@ impl Session {
                 self.round.take().unwrap_or_else(|| (self.plan_round(is_last).into(), now));
             (self.round, self.next_round) =
                 (Some((Arc::clone(&round), since)), now + self.interval);
-            let (place, own, reserve) =
-                (self.place.clone(), self.own.clone(), self.maintenance.reserve());
-            self.storing.start(environment, move || round.store(&place, &own, reserve));
+            let (place, previous, reserve) =
+                (self.place.clone(), self.head.clone(), self.maintenance.reserve());
+            self.storing.start(environment, move || round.store(&place, &previous, reserve));
         }
-        Ok(false)
+        Ok(StoreProgress::Ongoing)
     }
 
     fn plan_round(&mut self, is_last: bool) -> WriteRound {
@@ -391,7 +399,7 @@ impl Session {
         let head = Head {
             index: log.as_ref().map_or(0, |track| track.index().0).max(self.head.index),
             reach: if self.is_restorable() { read } else { read.min(self.head.reach) },
-            archiver: if is_last { String::new() } else { self.own.clone() },
+            archiver: if is_last { String::new() } else { self.head.archiver.clone() },
             heartbeat: self.head.heartbeat.wrapping_add(1),
             backups: self.maintenance.backups.clone(),
             fulls: self.maintenance.fulls.clone(),

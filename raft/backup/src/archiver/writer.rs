@@ -1,12 +1,11 @@
 //! Stores the entries that were read, in rounds, and merges small pieces. Must never mark a piece
 //! for deletion before another that covers it is durable. Two writers cannot corrupt an archive,
-//! since they store the same entries; one of them gives up to avoid duplicate work.
+//! since they store the same entries; one of them gives way to avoid duplicate work.
 
 use std::mem;
 
 use bytes::Bytes;
-use console::exit::{self, Failure};
-use console::text;
+use console::exit::Failure;
 
 use super::continuity::UnstoredPiece;
 use crate::formats::catalog::{Piece, PieceKind};
@@ -67,17 +66,25 @@ pub struct WriteRound {
     pub head: Head,
 }
 
+/// The result of a round that has not failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RoundOutcome {
+    Stored,
+    /// Nothing was written, because the directory no longer holds what the round would continue.
+    /// Another archiver may have taken over, or a volume was mounted or unmounted there.
+    Displaced,
+}
+
 impl WriteRound {
-    /// Writes the pieces and then the head. Fails with [`exit::CANNOT_CREATE`] if an archiver other
-    /// than `own` has taken over.
-    pub fn store(&self, place: &Place, own: &str, reserve: Reserve) -> Result<(), Failure> {
-        // Ignore errors: an object store may not admit that a file is missing, and the head is then
-        // written anew.
-        let found = Head::peek(place).ok().flatten();
-        if let Some(found) =
-            found.filter(|found| ![own, &self.head.archiver].contains(&&*found.archiver))
-        {
-            return Err(other_archiver_error(place, &found));
+    /// Writes the pieces and then the head. `previous` is the head that was stored last.
+    pub fn store(
+        &self,
+        place: &Place,
+        previous: &Head,
+        reserve: Reserve,
+    ) -> Result<RoundOutcome, Failure> {
+        if !self.continues(place, previous)? {
+            return Ok(RoundOutcome::Displaced);
         }
         for UnstoredPiece { piece, anchor, excerpts } in &self.pieces {
             let bytes = match piece.kind {
@@ -87,13 +94,22 @@ impl WriteRound {
             place.require_room(bytes.len() as u64, reserve)?;
             place.join(&piece.name()).write(&bytes)?;
         }
-        self.head.write(place)
+        self.head.write(place).map(|()| RoundOutcome::Stored)
     }
-}
 
-pub fn other_archiver_error(place: &Place, head: &Head) -> Failure {
-    let other = text::plain(&head.archiver);
-    let text =
-        format!("another archiver writes to {place}: {other}; stop it, or use another place");
-    Failure::new(exit::CANNOT_CREATE, text)
+    fn continues(&self, place: &Place, previous: &Head) -> Result<bool, Failure> {
+        // Ignore errors: an object store may not admit that a file is missing, and the head is then
+        // written anew.
+        let Ok(found) = Head::peek(place) else { return Ok(true) };
+        match found {
+            Some(found) if found == *previous || found == self.head => Ok(true),
+            Some(found) if found.archiver != previous.archiver => Ok(false),
+            // Only the head may be lost, or an earlier upload of it may have arrived late.
+            _ => {
+                let listing = place.list()?;
+                let mut stored = listing.iter().filter_map(|(name, _)| Piece::parse(name));
+                Ok(stored.any(|piece| piece.last.index.0 >= previous.index))
+            }
+        }
+    }
 }

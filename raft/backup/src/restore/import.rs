@@ -2,6 +2,7 @@
 //! cluster's link, or selected keys while clients keep running. Must never end the link before
 //! everything was read, and must always say in which state a failure leaves the cluster.
 
+mod key_count;
 mod merging;
 
 use std::path::Path;
@@ -54,8 +55,8 @@ pub struct Imported {
     pub name: String,
     /// Whether the source was written by Redis or Valkey.
     pub is_from_redis: bool,
-    /// The number of keys in the cluster, if the user may ask for it.
-    pub key_count: Option<u64>,
+    /// Says how many keys the cluster has, if the user may ask for that.
+    pub key_count: Option<String>,
     /// Lines that describe what was read.
     pub summary: String,
     /// The users of the source, which the caller adds with [`add_users`].
@@ -87,7 +88,7 @@ pub fn load_all(
     let begun = begin(&mut link, &before, &name, settings.replace)?;
     let summary = load(&mut link, &begun, source, settings.drops)
         .map_err(|error| abort_import(&mut link, &begun, error))?;
-    let key_count = count_keys(cluster);
+    let key_count = key_count::describe(cluster);
     link.end().map_err(|error| {
         with_sentence(
             error.into(),
@@ -114,7 +115,7 @@ pub fn merge_keys(
     mut cluster: Cluster,
 ) -> anyhow::Result<Merged> {
     ownership::require_cluster(&cluster, "raft import")?;
-    cluster.call(&["PING"]).map_err(|error| error.failure())?;
+    cluster.call(&config::tls::PROBE).map_err(|error| error.failure())?;
     let source = source::open(settings.file, settings.until, KeyLocation::InStore)?;
     if settings.keep_ttl && matches!(source, DataSource::Redis(_)) {
         let text = "--keep-ttl needs a backup, an archive or a data directory";
@@ -226,14 +227,6 @@ fn abort_import(link: &mut Link, begun: &Status, error: anyhow::Error) -> Failur
         }
     };
     with_sentence(failure(error), state)
-}
-
-/// Returns the number of keys in the cluster, or `None` if the user lacks the permission to ask.
-fn count_keys(cluster: &mut Cluster) -> Option<u64> {
-    cluster.call(&["RAFT.LINK", "STATUS"]).ok()?; // makes the node catch up
-    let Reply::Bulk(lines) = cluster.call(&["INFO", "keyspace"]).ok()? else { return None };
-    let count = |line: &str| line.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok();
-    Some(str::from_utf8(&lines).ok()?.lines().filter_map(count).sum())
 }
 
 /// Adds all users in one transaction, since any of them may take away the permissions of this

@@ -35,10 +35,7 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
     let link = Link::new(Cluster::new(options.at.as_deref())?);
     let Imported { name, is_from_redis, key_count, summary, users } =
         import::load_all(&settings, &mut cluster, link)?;
-    let keys = key_count.map_or_else(String::new, |count| match count {
-        1 => ": 1 key".to_owned(),
-        count => format!(": {count} keys"),
-    });
+    let keys = key_count.map_or_else(String::new, |count| format!(": {count}"));
     print::text(format_args!("imported {name}{keys}\n{summary}"))?;
     let Some(mut users) = users else {
         return Ok(print::line(match is_from_redis {

@@ -2,6 +2,7 @@
 //! enough, and so that only `list` makes listing requests.
 
 mod environment;
+mod log_parsing;
 
 use std::collections::BTreeMap;
 use std::env;
@@ -14,11 +15,12 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use admin::backup_file::Target;
-use console::{logging, text};
+use console::logging;
 use rustix::fs::Mode;
 use rustix::process::umask;
 use serde::Deserialize;
 
+use self::log_parsing::{error_from_log, inner_paths_from_log};
 use super::{Listing, Storage, UNFINISHED_SUFFIX};
 use crate::storage::temporary::{spool, temporary};
 
@@ -47,6 +49,8 @@ pub struct Rclone {
     /// Whether rclone runs in its own process group, which Ctrl-C does not reach.
     is_in_background: bool,
     backend: OnceLock<Backend>,
+    /// Those of the backend's inner paths whose remotes may encrypt.
+    encrypting_inner_paths: OnceLock<Vec<PathBuf>>,
     undecryptable_warning: OnceLock<()>,
 }
 
@@ -55,6 +59,9 @@ pub struct Rclone {
 #[serde(rename_all = "PascalCase")]
 struct Backend {
     features: BTreeMap<String, bool>,
+    /// The paths in other remotes to which this one leads, such as the target of an alias.
+    #[serde(skip)]
+    inner_paths: Vec<PathBuf>,
 }
 
 impl Backend {
@@ -79,8 +86,10 @@ impl Backend {
 impl Storage for Rclone {
     fn list(&self, directory: &Path) -> io::Result<Listing> {
         let listing = self.list_decrypted(directory)?;
-        if listing.is_empty() && self.backend(directory)?.may_encrypt() {
-            self.list_nearest_parent(directory)?;
+        if listing.is_empty() {
+            for path in self.encrypting_paths(directory)? {
+                self.list_nearest_parent(path)?;
+            }
         }
         Ok(listing)
     }
@@ -115,17 +124,19 @@ impl Storage for Rclone {
     }
 
     fn check_names(&self, directory: &Path) -> io::Result<bool> {
+        for path in self.encrypting_paths(directory)? {
+            let nearest = match self.list_decrypted(path)? {
+                listing if listing.is_empty() => self.list_nearest_parent(path)?,
+                listing => Some((path.to_owned(), listing)),
+            };
+            if let Some((parent, listing)) = nearest
+                && listing.iter().take(MAX_NAMES_TRIED).all(|entry| self.is_garbled(&parent, entry))
+            {
+                return Err(wrong_password());
+            }
+        }
         if !self.backend(directory)?.may_encrypt() {
             return Ok(false);
-        }
-        let nearest = match self.list_decrypted(directory)? {
-            listing if listing.is_empty() => self.list_nearest_parent(directory)?,
-            listing => Some((directory.to_owned(), listing)),
-        };
-        if let Some((directory, listing)) = nearest
-            && listing.iter().take(MAX_NAMES_TRIED).all(|entry| self.is_garbled(&directory, entry))
-        {
-            return Err(wrong_password());
         }
         // Only `crypt` itself has this command. If it leaves names readable, it adds a suffix.
         let (words, paths) = (["backend", "encode"], [as_directory(directory), "name".into()]);
@@ -143,10 +154,29 @@ impl Rclone {
         if let Some(known) = self.backend.get() {
             return Ok(known);
         }
-        let (words, path) = (["backend", "features"], [as_directory(directory)]);
-        let done = self.run(&words, &path, Stdio::null(), Stdio::piped());
-        let backend = serde_json::from_slice(&done.map_err(io::Error::other)?.stdout)?;
+        let backend = self.ask_backend(directory)?;
         Ok(self.backend.get_or_init(|| backend))
+    }
+
+    fn ask_backend(&self, directory: &Path) -> io::Result<Backend> {
+        let words = ["backend", "features", "--log-level=DEBUG"];
+        let done = self.run(&words, &[as_directory(directory)], Stdio::null(), Stdio::piped());
+        let done = done.map_err(io::Error::other)?;
+        let inner_paths = inner_paths_from_log(&String::from_utf8_lossy(&done.stderr));
+        Ok(Backend { inner_paths, ..serde_json::from_slice(&done.stdout)? })
+    }
+
+    /// Returns the paths at and above which a wrong password can show. A remote such as an alias may
+    /// lead to a directory within a `crypt` remote, and then cannot list what is above that.
+    fn encrypting_paths<'a>(&'a self, directory: &'a Path) -> io::Result<Vec<&'a Path>> {
+        let backend = self.backend(directory)?;
+        let inner = self.encrypting_inner_paths.get_or_init(|| {
+            let may_encrypt =
+                |path: &&PathBuf| self.ask_backend(path).is_ok_and(|it| it.may_encrypt());
+            backend.inner_paths.iter().filter(may_encrypt).cloned().collect()
+        });
+        let own = backend.may_encrypt().then_some(directory);
+        Ok(own.into_iter().chain(inner.iter().map(PathBuf::as_path)).collect())
     }
 
     /// Fails if the directory has files, but the password of a `crypt` remote fits none of them.
@@ -342,44 +372,4 @@ fn as_directory(path: &Path) -> OsString {
 fn spooled(bytes: &[u8]) -> io::Result<File> {
     let mut file = spool(bytes, "the input of rclone").map_err(io::Error::other)?;
     file.rewind().map(|()| file)
-}
-
-/// Returns the first error in rclone's log, since later ones only count them, or else the last
-/// message. A message begins with a date and a time, and can have several lines.
-fn error_from_log(log: &str) -> Option<String> {
-    let mut messages = Vec::<Vec<&str>>::new();
-    for line in log.lines() {
-        let is_dated = line.get(..10).is_some_and(|date| date.matches('/').count() == 2);
-        let words = line.split_whitespace().skip(if is_dated { 2 } else { 0 });
-        match messages.last_mut() {
-            Some(message) if !is_dated => message.extend(words),
-            _ => messages.push(words.collect()),
-        }
-    }
-    // Drop debug messages, which can contain passwords and keys.
-    messages.retain(|words| !matches!(words.first(), Some(&("DEBUG" | "INFO"))));
-    let error = messages.iter().find_map(|words| words.strip_prefix(&["ERROR", ":"]));
-    let words = error.or(messages.last().map(Vec::as_slice))?;
-    Some(text::plain(words.join(" ").trim_start_matches([':', ' '])))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_error_keeps_its_reason() {
-        let notice = "2027/01/03 03:53:32 NOTICE: Config file \"rclone.conf\" not found\n";
-        let failed = "2027/01/03 03:53:32 Failed to cat: Forbidden\n\tstatus code: 403\n";
-        let expected = "Failed to cat: Forbidden status code: 403";
-        assert_eq!(error_from_log(&[notice, failed].concat()).unwrap(), expected);
-        let debug = "2027/01/03 03:53:32 DEBUG : Setting password=\"hush\"\n";
-        assert_eq!(
-            (error_from_log(debug), error_from_log(&[failed, debug].concat()).unwrap()),
-            (None, expected.into())
-        );
-        let error = "2027/01/03 03:53:32 ERROR : a: Couldn't delete: AccessDenied\n";
-        let expected = "a: Couldn't delete: AccessDenied";
-        assert_eq!(error_from_log(&[notice, error, failed].concat()).unwrap(), expected);
-    }
 }
