@@ -2,7 +2,7 @@ folder=$PWD/target/platforms
 arm_root=$folder/glibc/aarch64-conda-linux-gnu/sysroot
 
 step "tools for the packages and for ARM64"
-debian debhelper lintian jq buildah busybox-static ca-certificates python3-venv qemu-user binutils-aarch64-linux-gnu
+debian debhelper lintian jq buildah busybox-static ca-certificates tzdata python3-venv qemu-user binutils-aarch64-linux-gnu
 conda platforms/helm kubernetes-helm=4.2.0
 # Each has glibc 2.17, the oldest that the packages claim.
 conda platforms/glibc --no-deps sysroot_linux-64=2.17 sysroot_linux-aarch64=2.17

@@ -1,6 +1,6 @@
 step "other programs and client libraries"
-debian redis-server haproxy rclone zstd xz-utils bzip2 lz4 strace faketime btrfs-progs iproute2 openssl prometheus \
-    prometheus-redis-exporter
+debian redis-server haproxy rclone zstd xz-utils bzip2 lz4 strace faketime btrfs-progs iproute2 nftables openssl \
+    prometheus prometheus-redis-exporter
 conda servers/redis-6.2 redis-server=6.2.6
 conda servers/redis-7.2 redis-server=7.2.11
 conda servers/redis-7.4 redis-server=7.4.7

@@ -33,7 +33,7 @@ jobs:
         - /usr/share/dotnet:/unused/dotnet
     steps:
       - &checkout
-        uses: actions/checkout@v5
+        uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the upgrade tests build the released versions
           persist-credentials: false
@@ -81,11 +81,11 @@ jobs:
       name: github-pages
       url: ${{ steps.publish.outputs.page_url }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
 
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
 
@@ -94,9 +94,9 @@ jobs:
           rustup toolchain install 1.100 --profile minimal --target wasm32-unknown-unknown
           RUSTUP_TOOLCHAIN=1.100 docs/book
 
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: target/book/html
 
       - id: publish
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5

@@ -33,12 +33,12 @@ jobs:
       options: --privileged --init
     steps:
       - &checkout
-        uses: actions/checkout@v5
+        uses: actions/checkout@v7
         with:
           persist-credentials: false
 
       - &helm
-        uses: azure/setup-helm@v4
+        uses: azure/setup-helm@v5
         with:
           version: v4.2.0
 
@@ -47,7 +47,7 @@ jobs:
         shell: bash
         run: |
           apt-get update -q
-          apt-get install -q -y --no-install-recommends buildah busybox-static debhelper gh jq lintian python3-venv redis-tools
+          apt-get install -q -y --no-install-recommends buildah busybox-static debhelper gh jq lintian python3-venv redis-tools tzdata
           rustup component add llvm-tools
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
@@ -60,7 +60,7 @@ jobs:
       - if: matrix.step == 'binaries'
         run: deploy/release pytest
 
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.name }}
           path: target/release-packages
@@ -80,7 +80,7 @@ jobs:
       - *helm
       - *tools
 
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with:
           path: target/release-packages
           merge-multiple: true
@@ -99,3 +99,19 @@ jobs:
           echo "$GH_TOKEN" | buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io
           echo "$GH_TOKEN" | helm registry login --username "$GITHUB_ACTOR" --password-stdin ghcr.io
           deploy/release publish
+
+  # Last, and on its own: crates.io accepts only one new crate every ten minutes.
+  crates:
+    if: github.event_name == 'push'
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    container: *container
+    environment: release
+    steps:
+      - *checkout
+      - *tools
+
+      - env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CRATES_IO_TOKEN }}
+        run: deploy/release crates

@@ -22,6 +22,22 @@ tests:
         exp_alerts:
           - exp_labels: { job: "raft", instance: "a", severity: "critical" }
             exp_annotations: { summary: "a knows no leader, and serves no requests. Run raft why-no-leader." }
+  # a leads, and then a host that is not scraped. From minute 20 on, there is no leader.
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_server_has_leader{job="raft",instance="a"}', values: 1x19 0x10 }
+      - { series: 'etcd_server_has_leader{job="raft",instance="b"}', values: 1x19 0x10 }
+      - { series: 'etcd_server_is_leader{job="raft",instance="a"}', values: 1x9 0x20 }
+      - { series: 'etcd_server_is_leader{job="raft",instance="b"}', values: 0x30 }
+      - { series: 'etcd_server_is_leader{job="etcd",instance="e"}', values: 1x30 }
+    alert_rule_test:
+      - { alertname: RaftLeaderNotScraped, eval_time: 9m }
+      - alertname: RaftLeaderNotScraped
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: "critical" }
+            exp_annotations: { summary: "The leader is not scraped, so refused writes would raise no alert. Run raft status, and add the leader to the job." }
+      - { alertname: RaftLeaderNotScraped, eval_time: 25m }
   - interval: 1m
     input_series:
       - { series: 'raft_write_obstacle{instance="a",reason="full-memory"}', values: _x10 1x20 }

@@ -20,6 +20,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} knows no leader, and serves no requests. Run raft why-no-leader."
+      # Only the leader has the metrics of the next two alerts, so they cannot fire meanwhile.
+      - alert: RaftLeaderNotScraped
+        expr: max(etcd_server_has_leader{job="raft"}) == 1 unless max(etcd_server_is_leader{job="raft"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The leader is not scraped, so refused writes would raise no alert. Run raft status, and add the leader to the job."
       # A migration refuses writes on purpose, and a full witness has its own alert.
       - alert: RaftWritesUnavailable
         expr: raft_write_obstacle{reason!~"migration|loading|full-witness"} == 1

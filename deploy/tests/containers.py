@@ -63,6 +63,12 @@ class Compose(Containers):
         self.start(*inside, "raft", "follow", "--allow-less-protection", f"redis://{address}")
         until("it follows", lambda: run(*inside, "raft", "cli", "get", "moved") == "yes\n")
 
+    def test_a_time_with_a_region_is_understood(self) -> None:
+        self.container("one", {"RAFT_STANDALONE": "true"}, "--detach", self.image)
+        words = ("raft", "restore", "/tmp", "--until", "2026-01-31 15:05 Europe/Berlin", "--save", "/tmp/saved.raft")
+        done = attempt(*self.podman, "exec", "one", *words)
+        self.assertIn("2026-01-31T14:05:00", done.stdout + done.stderr)
+
     def test_one_variable_runs_a_standalone_node_that_refuses_other_hosts(self):
         compose = ("docker-compose", "-f", ROOT / "deploy/compose.yaml", "config", "--images")
         image = run(*compose, env=os.environ | SETTINGS).split()[0]

@@ -10,7 +10,7 @@ runs:
       shell: bash
       run: find /unused -mindepth 2 -delete
 
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
 
@@ -26,7 +26,7 @@ runs:
         save-if: ${{ github.event_name == 'push' }}
 
     # The released program never changes, and takes minutes to build.
-    - uses: actions/cache@v5
+    - uses: actions/cache@v6
       with:
         path: target/released/*/raft
         key: released-${{ hashFiles('behavioral_tests/released/*/answers.txt') }}
