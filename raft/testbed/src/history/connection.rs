@@ -253,6 +253,7 @@ fn classify_error(error: &str) -> ReplyKind {
     match error.split(' ').next().unwrap_or_default() {
         "ERR" if error.starts_with("ERR max number of clients") => ReplyKind::NoEffect,
         "ERR" if error.contains("; not applied") => ReplyKind::NoEffect,
+        "ERR" if error.starts_with("ERR not read, ") => ReplyKind::NoEffect,
         "ERR" | "WRONGTYPE" => ReplyKind::Answer(kv::Reply::Error),
         "CLUSTERDOWN" | "TRYAGAIN" | "LOADING" | "READONLY" | "MOVED" | "OOM" | "EXECABORT" => {
             ReplyKind::NoEffect

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use client::{CallError, Reply};
 
+use super::connection::{ReplyKind, classify};
 use super::*;
 use crate::fake::FakeServer;
 
@@ -310,4 +311,10 @@ fn keys_that_stand_beside_others_are_not_settled_without_them() {
     history.check_and_prune(b"old:");
     assert_eq!(history.len(), 1);
     assert!(history.verify().is_linearizable());
+}
+
+#[test]
+fn a_read_that_was_not_executed_is_no_answer() {
+    let error = "ERR not read, safe to repeat; the writes sent with it may or may not be applied";
+    assert!(matches!(classify(&Reply::Error(error.into())), ReplyKind::NoEffect));
 }
