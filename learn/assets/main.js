@@ -27,12 +27,15 @@ function address() {
   return isUntouched ? linkTo(played.script) : write(played, version, view.digest);
 }
 
+/** The exercise is no part of the link, but the history's state outlasts a reload. */
+const updateAddress = () => history.replaceState({ exercise }, "", address());
+
 function updateAddressSoon() {
   outdatedHash = location.hash;
   addressTimer ??= setTimeout(() => {
     addressTimer = null;
     // The user may just have followed another link.
-    if (location.hash === outdatedHash) history.replaceState(null, "", address());
+    if (location.hash === outdatedHash) updateAddress();
   }, ADDRESS_INTERVAL);
 }
 
@@ -41,7 +44,7 @@ const verdictTitle = () => byId("verdict").querySelector("b")?.textContent;
 function go(next, wanted = length(next)) {
   const isForward = next.script === played?.script && wanted === length(played) + 1;
   if (next.script !== played?.script) {
-    exercise = null;
+    exercise = next.script.blocks.find((block) => block.exercise && block.exercise === history.state?.exercise)?.exercise;
     showMenu(next.script);
     scrollTo(0, 0);
   }
@@ -112,7 +115,7 @@ function seek(next, steps) {
 /** Drops the learner's moves, which the browser's Back button then brings back. */
 function replace(next) {
   if (played.moves.length) {
-    history.replaceState(null, "", address());
+    updateAddress();
     history.pushState(null, "", linkTo(next.script));
   }
   seek(next);
@@ -131,7 +134,7 @@ function followLink() {
 }
 
 async function share() {
-  history.replaceState(null, "", address());
+  updateAddress();
   try {
     await navigator.clipboard.writeText(location.href);
     show(byId("share"), "Copied");
@@ -161,7 +164,9 @@ document.addEventListener("click", ({ target }) => {
 document.addEventListener("keydown", ({ key, target, altKey, ctrlKey, metaKey, shiftKey }) => {
   if (!played || altKey || ctrlKey || metaKey || shiftKey || target.matches("#position, select, #trace")) return;
   if (key === "ArrowLeft") byId("undo").click();
-  if (key === "ArrowRight") byId(length(played) < length(schedule) ? "redo" : "next").click();
+  // In a challenge, the main button would replace the learner's attempt with the solution.
+  const isAttempt = played.script.defect && played.moves.length > 0;
+  if (key === "ArrowRight") byId(isAttempt || length(played) < length(schedule) ? "redo" : "next").click();
 });
 
 byId("position").oninput = ({ target }) => seek(schedule, target.valueAsNumber);

@@ -2,6 +2,9 @@
 
 import { byId, h, show } from "dom";
 
+/** The golden angle, which keeps the colours of all nearby terms apart. */
+const HUE_STEP = 137.5;
+
 const EFFECTS = {
   Timeout: "Let time pass until this node's timer fires",
   Sync: "Finish the writes to this node's disk",
@@ -40,14 +43,14 @@ function entry(node, index, found) {
   const isCommitted = index <= node.commit;
   const words = `Entry ${index} of term ${term} ${label}, ${durable ? "on disk" : "in memory"}${isCommitted ? ", committed" : ""}`;
   const classes = [durable && "durable", isCommitted && "committed"].filter(Boolean).join(" ");
-  return h("li.entry", { class: classes, style: `--term: var(--term${term % 6})`, title: words, "aria-label": words },
+  return h("li.entry", { class: classes, style: `--hue: ${term * HUE_STEP}`, title: words, "aria-label": words },
     h("b", {}, term), h("small", {}, label));
 }
 
 function row(view, node) {
   const notes = [
     node.last > 0 && node.last < view.indexes[0] && h("span", {}, `The log ends at index ${node.last}. `),
-    node.members && h("span", {}, `Voters: ${node.members}. `),
+    node.members && h("span", {}, `${node.members} `),
     node.held.length > 0 && h("span.warn", {}, `Waits for the disk: ${[...new Set(node.held)].join(", ")}`),
   ];
   return h("div.row", { "data-role": node.role, role: "group", "aria-label": `n${node.id}` },

@@ -107,7 +107,7 @@ pub(crate) fn command(cluster: &Cluster, command: &Command) -> Option<Event> {
 
 /// Tells what a node did in a turn.
 pub(crate) fn turn(turn: &Turn) -> Vec<Event> {
-    let effects = &turn.effects;
+    let (effects, id) = (&turn.effects, turn.raft.replica.id);
     let mut deeds = Vec::from_iter(turn.inputs.iter().filter_map(|it| input(turn, it)));
     deeds.extend(effects.decisions.iter().filter_map(|it| decision(turn, it)));
     deeds.extend(commitment(turn));
@@ -117,11 +117,13 @@ pub(crate) fn turn(turn: &Turn) -> Vec<Event> {
             Some(Input::Message { from, message, .. }) => {
                 format!("needs to do nothing about the {} from n{from}", kind(message))
             }
+            Some(Input::Timeout) if !turn.raft.replica.membership().is_voter(id) => {
+                "is not a voter, so it starts no election".to_owned()
+            }
             _ => "has nothing to do yet".to_owned(),
         };
         deeds.push((None, words));
     }
-    let id = turn.raft.replica.id;
     let event = |(rule, words)| Event { sentence: format!("n{id} {words}."), rule };
     deeds.into_iter().map(event).collect()
 }
@@ -207,7 +209,7 @@ fn stored(turn: &Turn, from: NodeId, request: &AppendEntries) -> Option<Deed> {
     let reply = match effects.immediate_messages.iter().any(is_match) {
         true => "and acknowledges at once",
         false if effects.messages_after_write.iter().any(is_match) => {
-            "and will acknowledge once its disk is synced"
+            "and acknowledges only after syncing its disk"
         }
         false => return None,
     };

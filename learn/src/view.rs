@@ -1,10 +1,10 @@
 //! What the page draws after a step. Nodes are numbers, and times are in milliseconds.
 
-use messages::{AppendOutcome, LogIndex, Message, NodeId};
+use messages::{AppendOutcome, LogIndex, Membership, Message, NodeId};
 use rules::cluster::InTransit;
 use rules::{Cluster, notation};
 use serde::Serialize;
-use states::{HardState, Time};
+use states::{HardState, Role, Time};
 
 use crate::clients::{self, RequestView};
 use crate::explain::{self, Event};
@@ -53,7 +53,7 @@ pub struct View {
 pub struct NodeView {
     /// Its number.
     pub id: u64,
-    /// Its role, or `down`.
+    /// Its role, or `down`. A follower without a vote is a `learner` or a `non-member`.
     pub role: &'static str,
     /// Its term and vote in memory.
     pub memory: Ballot,
@@ -183,17 +183,38 @@ fn node(world: &World, id: NodeId, indexes: &[u64]) -> NodeView {
     let is_usual = !members.is_joint() && members.voters.iter().eq(cluster.nodes.keys());
     NodeView {
         id: id.0,
-        role: if is_running { node.role().name() } else { "down" },
+        role: match node.role() {
+            _ if !is_running => "down",
+            Role::Follower if !members.is_member(id) => "non-member",
+            Role::Follower if !members.is_voter(id) => "learner",
+            role => role.name(),
+        },
         memory: ballot(replica.hard_state()),
         disk: ballot(node.durable_hard_state()),
         log: indexes.iter().map(entry).collect(),
         last: replica.log().last().index.0,
         commit: node.commit(),
-        members: (!is_usual).then(|| notation::members(members)),
+        members: (!is_usual).then(|| describe_members(members)),
         timer: node.raft.state().deadline().filter(|_| is_running).map(|at| until(cluster, at)),
         held: node.promises().map(|(.., message)| explain::kind(message)).collect(),
         apart: cluster.apart().contains(&id),
         moves: moves::buttons(cluster, moves::of_node(world, id)),
+    }
+}
+
+fn describe_members(members: &Membership) -> String {
+    fn names(nodes: impl Iterator<Item = NodeId>) -> String {
+        Vec::from_iter(nodes.map(notation::node)).join(", ")
+    }
+    let [old, new] = [&members.voters, &members.next_voters].map(|it| names(it.iter().copied()));
+    let voters = match members.is_joint() {
+        true => format!("Needs two majorities: of {old}, and of {new}."),
+        false if old.is_empty() => "It knows no members yet.".to_owned(),
+        false => format!("Voters: {old}."),
+    };
+    match names(members.all().filter(|id| !members.is_voter(*id))) {
+        learners if learners.is_empty() => voters,
+        learners => format!("{voters} Learners: {learners}."),
     }
 }
 

@@ -65,6 +65,22 @@ onPage("the timers of removed members run out, and start no election", async (pa
   for (let step = 0; step < 6; step++) await page.click("#next");
   await press(page, "Timeout n2", "Timeout n3");
   const shown = (await page.evaluate(facts)).join("\n");
-  assert.match(shown, /^n2 follower term 1, .* no timer.*\nn3 follower term 1, .* no timer/m);
+  assert.match(shown, /^n2 non-member term 1, .* no timer.*\nn3 non-member term 1, .* no timer/m);
   assert.match(shown, /^No messages/m);
+});
+
+onPage("a learner's timeout says why it starts no election", async (page) => {
+  await open(page, "script=lessons/8-membership");
+  for (let step = 0; step < 2; step++) await page.click("#next");
+  assert.equal(await page.textContent("#sentence"), "n5 appends entries 1@1 to 3@1, and acknowledges only after syncing its disk.");
+  await press(page, "Timeout n4");
+  assert.equal(await page.textContent("#sentence"), "n4 is not a voter, so it starts no election.");
+});
+
+onPage("each term of a lesson has a colour of its own", async (page) => {
+  await open(page, "script=lessons/4-log-repair");
+  for (let step = 0; step < 2; step++) await page.click("#next");
+  const entries = await page.locator(".row .entry.durable").evaluateAll((all) => all.map((it) => [it.firstChild.textContent, getComputedStyle(it).backgroundColor]));
+  const colours = new Map(entries);
+  assert.deepEqual([colours.size, new Set(colours.values()).size], [8, 8]);
 });

@@ -155,6 +155,24 @@ onPage("the → key goes on with the lesson after a move of one's own", async (p
   assert.match(await page.textContent("#progress"), /step 3 of/);
 });
 
+onPage("the → key never replaces an attempt at a challenge", async (page) => {
+  await open(page, "script=challenges/2-acknowledgement-before-sync");
+  await press(page, "Partition n3", "Write n1", "Sync n1");
+  const attempt = await cluster(page);
+  for (const key of ["ArrowLeft", "ArrowRight", "ArrowRight"]) await page.keyboard.press(key);
+  assert.deepEqual(await cluster(page), attempt);
+});
+
+onPage("on a small laptop, each step's text is in sight together with the messages and all logs", async (page) => {
+  for (const script of scriptsOf("lessons")) {
+    await open(page, `script=${script}`);
+    for (const sentence of sentences(script)) {
+      await page.click("#next");
+      for (const part of ["#prose", "#network", "#nodes .row:last-child .entries"]) assert.ok(await isInSight(page, part), `${part} at: ${sentence}`);
+    }
+  }
+}, { viewport: { width: 1280, height: 800 } });
+
 onPage("the address follows a fast run, and has a challenge's switch before the first move", async (page) => {
   await open(page, "script=sandbox/3-nodes");
   await page.selectOption("#speed", "Fast");
@@ -178,6 +196,9 @@ onPage("an exercise stays while the learner goes back for it", async (page) => {
   assert.equal(await page.textContent(".try"), exercise);
   await press(page, "Settle");
   assert.equal(await page.textContent(".try"), exercise);
+  await eventually(async () => assert.match(await page.evaluate(() => location.hash), /moves=settle/));
+  await page.reload();
+  await shows(page, ".try", exercise);
   await page.click("[href$=pre-vote]");
   await shows(page, "h1", "Pre-vote");
   assert.equal(await page.locator(".try").count(), 0);
