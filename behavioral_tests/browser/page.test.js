@@ -52,13 +52,50 @@ onStage("after a kill the page names the leader that raft status names, and the 
   await stage.press("Kill the leader");
   const { leader, term } = await stage.status();
   assert.notEqual(leader, old);
-  await stage.shows("#health", `Term ${term}, leader ${leader}; survives 0 more failures.`);
+  await stage.shows("#health", `Term ${term}, leader ${leader}; writes work; survives 0 more failures.`);
   await stage.shows("#election", `Node ${leader} won term ${term}`);
   await stage.shows("#troubles", `Node ${old} does not answer this page`);
   await stage.shows("#troubles", "also out of contact");
   assert.doesNotMatch(await stage.page.textContent("main"), /a different transport/);
   assert.deepEqual([await stage.inRole("leader"), await stage.inRole("unknown")], [[leader], [old]]);
   assert.deepEqual(stage.requests.filter((url) => !url.startsWith(stage.url.split("#")[0]) && !url.startsWith("data:")), []);
+});
+
+onStage("a double click, or two clicks in a row, kill only one leader", async (stage, page) => {
+  const button = page.getByRole("button", { name: "Kill the leader" });
+  const clickTwice = () => button.evaluate((element) => [element.click(), element.click()]);
+  for (const press of [() => button.dblclick(), clickTwice]) {
+    await press();
+    await stage.shows("#said", "leads term");
+    // Lines run in order, so a second kill would be over by now.
+    await stage.press("Heal the links");
+    const silent = (await stage.status()).members.filter(({ role }) => role === "silent");
+    assert.equal(silent.length, 1);
+    await stage.press("Restart", silent[0].name);
+  }
+});
+
+onStage("a disk that the majority needs cannot be lost, and a restart without a majority returns at once", async (stage, page) => {
+  const [one, other] = await stage.inRole("follower");
+  await stage.press("Lose its disk", one);
+  await stage.press("Lose its disk", other);
+  assert.match(await page.textContent("#said .bad"), new RegExp(`no majority with data.* first let node ${one} restart`));
+  await stage.press("Kill", other);
+  await stage.press("Restart", one);
+  assert.match(await page.textContent("#said"), new RegExp(`no leader is possible: node ${one} cannot vote`));
+  await stage.press("Restart", other);
+  await stage.shows("#health .good", "writes work");
+  await stage.press("Lose its disk", other);
+  assert.match(await page.textContent("#said"), /removed the data/);
+});
+
+onStage("the arrow keys move by a step after a click on the slider", async (stage, page) => {
+  await stage.press("Kill the leader");
+  await stage.shows("#election", `won term ${(await stage.status()).term}`);
+  await page.click("#time");
+  assert.equal(await page.textContent("#narration"), "");
+  await page.keyboard.press("ArrowLeft");
+  assert.match(await page.textContent("#narration"), /^Node \d/);
 });
 
 onStage("a one-way cut differs from a full one, also without colour", async (stage, page) => {
@@ -189,12 +226,14 @@ onStage("an answer that is wider than a terminal stays one sentence", async (sta
 });
 
 onStage(
-  "a replay plays in sight on a small screen",
+  "the nodes are in sight on a small screen, and so are a replay and the headline",
   async (stage, page) => {
+    assert.ok(await stage.isInSight("#nodes"));
     await stage.press("Kill the leader");
     await stage.shows("#election", `won term ${(await stage.status()).term}`);
+    await page.evaluate(() => scrollTo(0, document.body.scrollHeight));
     await page.click("#replay");
-    assert.deepEqual([await stage.isInSight("#elections"), await stage.isInSight("#nodes")], [true, true]);
+    for (const part of ["#health", "#elections", "#nodes"]) assert.ok(await stage.isInSight(part), part);
   },
   { options: { viewport: { width: 1280, height: 800 } } },
 );

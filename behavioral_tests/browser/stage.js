@@ -35,12 +35,13 @@ async function eventually(check) {
   }
 }
 
-/** Returns whether most of an element is in the window, and not behind a footer that it is no part of. */
+/** Returns whether most of an element is in the window, and not behind a headline or footer that it is no part of. */
 const isInSight = (page, selector) =>
   page.locator(selector).evaluate((element) => {
     const { top, bottom, height } = element.getBoundingClientRect();
     const room = element.closest("footer") ? innerHeight : document.querySelector("footer").getBoundingClientRect().top;
-    return height > 0 && Math.min(bottom, room) - Math.max(top, 0) >= 0.9 * height;
+    const ceiling = element.closest("main") ? (document.getElementById("health")?.getBoundingClientRect().bottom ?? 0) : 0;
+    return height > 0 && Math.min(bottom, room) - Math.max(top, ceiling) >= 0.9 * height;
   });
 
 class Stage {
@@ -144,6 +145,15 @@ class Stage {
   /** Returns what `raft status` says. */
   async status() {
     return JSON.parse((await this.command("status", "-o", "json")).lines.join(""));
+  }
+
+  /** Starts `raft web` for the cluster, and shows its page instead. It has seen nothing of the past itself. */
+  async openLatePage(context) {
+    const web = spawn(process.env.RAFT, ["web", "--at", this.addresses.join()], { stdio: ["ignore", "pipe", "inherit"] });
+    const ended = once(web, "exit");
+    context.after(() => web.kill() && ended);
+    const [line] = await once(createInterface(web.stdout), "line");
+    await this.page.goto(line.match(/http\S+/)[0]);
   }
 
   async endDemo() {

@@ -16,6 +16,8 @@ const end = async (page, name) => Number((await log(page, name).locator("span", 
 const leads = async (stage, name) => assert.deepEqual(await stage.inRole("leader"), [name]);
 const follows = async (stage, name) => assert.match(await stage.page.textContent(`.node[data-name="${name}"]`), /follower.*follows/);
 
+const hasCutLinks = async ({ page }) => assert.equal(await page.locator(".link[data-state=cut]").count(), 2);
+
 async function grows({ page }, name) {
   const before = await end(page, name);
   await eventually(async () => assert.ok((await end(page, name)) > before));
@@ -40,11 +42,14 @@ const STOPS = {
   "A leader in the minority": [
     [/^Node (\d) leads/, "#nodes", leads],
     [/^The logs grow. Now node (\d)/, "#logs", grows],
-    [/^The majority has elected node (\d), and node \d has stepped down/, "#nodes", leads],
+    [/^The majority has elected node (\d), and node \d has stepped down/, "#nodes", (stage, name) => leads(stage, name).then(() => hasCutLinks(stage))],
     [
       /^At this moment, (two nodes claim to lead|node \d wins)/,
       "#nodes",
-      async (stage, claim) => assert.equal((await stage.inRole("leader")).length, claim.startsWith("two") ? 2 : 1),
+      async (stage, claim) => {
+        assert.equal((await stage.inRole("leader")).length, claim.startsWith("two") ? 2 : 1);
+        await eventually(() => hasCutLinks(stage));
+      },
     ],
     [
       /^The log of node (\d) has stopped growing(?:. It ends with (\d+ entr\w+))?/,
@@ -105,6 +110,7 @@ async function take(stage, name, count = STOPS[name].length) {
     const text = await arrival(page);
     assert.match(text, pattern);
     assert.ok(await stage.isInSight(subject), `${subject} at: ${text}`);
+    assert.ok(await stage.isInSight("#health"), `the headline at: ${text}`);
     assert.equal(await page.evaluate(() => document.documentElement.scrollWidth > document.documentElement.clientWidth), false);
     await check(stage, ...text.match(pattern).slice(1));
   }
@@ -160,6 +166,17 @@ onStage("a tour stops if its command fails, or if no follower can lose its disk"
   await wipe((await stage.inRole("follower")).find((node) => node !== name));
   await page.getByRole("button", { name: "A lost disk" }).click();
   assert.match(await arrival(page), /^The tour cannot go on. Every follower/);
+});
+
+onStage("a tour stops if its leader is killed from elsewhere", async (stage, page) => {
+  for (const pressesAtOnce of [false, true]) {
+    await take(stage, "An election", 1);
+    const [leader] = await stage.inRole("leader");
+    await stage.run("kill leader", "leads term");
+    if (pressesAtOnce) await page.evaluate(() => document.getElementById("tour-next").click());
+    await stage.shows("#tour-text", new RegExp(`^The tour cannot go on.*ode ${leader} (no longer leads|is not running)`));
+    await page.click("#tour-end");
+  }
 });
 
 onStage("a tour ends with the program", async (stage) => {

@@ -4,6 +4,9 @@ import { byId, enable, h, reveal, show } from "dom";
 import { Tour } from "tour";
 import { TOURS } from "tours";
 
+/** Milliseconds in which a second press of the same button counts as a slip. */
+const REPEAT_GUARD = 1000;
+
 export class Demo {
   #send;
   #player;
@@ -15,6 +18,7 @@ export class Demo {
   #refusal = null;
   #tour = null;
   #revealed = null;
+  #lastPress = {};
 
   /** `send` takes a line, and returns why it was refused, if it was. */
   constructor(send, player, record) {
@@ -22,8 +26,8 @@ export class Demo {
     show(byId("tours"), "Tours:", Object.keys(TOURS).map((name) => h("button", { "data-tour": name }, name)));
     byId("demo").hidden = false;
     byId("faults").open = !matchMedia("(max-width: 860px)").matches;
-    document.addEventListener("click", ({ target }) => {
-      if (target.getAttribute("aria-disabled") === "true") return;
+    document.addEventListener("click", ({ target, detail: clicks }) => {
+      if (clicks > 1 || target.getAttribute("aria-disabled") === "true") return;
       if (target.dataset.line) this.#press(target.dataset.line);
       else if (target.dataset.tour) this.#begin(target.dataset.tour);
       else if (target.id === "tour-next") this.#goOn();
@@ -40,9 +44,14 @@ export class Demo {
     this.#queue.push(...lines.map((line) => ({ line, tour })));
   }
 
-  #press(line) {
+  #press(template) {
+    const [line, at] = [template.replace("NODE", byId("target").value).replace("OTHER", byId("other").value), performance.now()];
+    // A second "kill leader" would hit the successor, and end the majority.
+    const isPending = this.#running || this.#queue.length > 0;
+    if (line === this.#lastPress.line && (isPending || at - this.#lastPress.at < REPEAT_GUARD)) return;
+    this.#lastPress = { line, at };
     this.#end();
-    this.#enqueue([line.replace("NODE", byId("target").value).replace("OTHER", byId("other").value)]);
+    this.#enqueue([line]);
   }
 
   #begin(name) {
@@ -99,9 +108,10 @@ export class Demo {
   }
 
   #advanceTour(view) {
-    if (!this.#tour || this.#tour.shown || this.#running) return;
+    if (!this.#tour || this.#tour.isOver || this.#running) return;
     const record = this.#record;
-    const obstacle = this.#tour.arrive({ view, record, election: this.#player.elections.at(-1), answer: record.said.at(-1)?.answer, wiped: record.wiped });
+    const scene = { view, record, election: this.#player.elections.at(-1), answer: record.said.at(-1)?.answer, wiped: record.wiped };
+    const obstacle = this.#tour.shown ? this.#tour.whyOutdated(view) : this.#tour.arrive(scene);
     if (obstacle) this.#fail(obstacle);
   }
 

@@ -73,9 +73,10 @@ export function gauge(name, value, share, colour = "main") {
 /** Lets a button keep the focus while it has no use. */
 export const enable = (id, isEnabled) => byId(id).setAttribute("aria-disabled", !isEnabled);
 
-/** Scrolls an element's section into view, unless it is all there. The footer covers the bottom of the window. */
+/** Scrolls an element's section into view, unless it is all there. The headline and the footer cover the window's edges. */
 export function reveal(element) {
   const { top, bottom } = element.closest("section").getBoundingClientRect();
-  const room = document.querySelector("footer").getBoundingClientRect().top;
-  if (top < 0 || bottom > room) scrollBy(0, top < 0 ? top - MARGIN : Math.min(top - MARGIN, bottom + MARGIN - room));
+  const [ceiling, floor] = [byId("health").offsetHeight, document.querySelector("footer").getBoundingClientRect().top];
+  const [above, below] = [top - ceiling - MARGIN, bottom + MARGIN - floor];
+  if (top < ceiling || bottom > floor) scrollBy(0, top < ceiling ? above : Math.min(above, below));
 }

@@ -19,7 +19,10 @@ export function shownAt({ moments, elections }, view, place) {
   const election = elections.findLast(({ first }) => first <= last);
   const isOver = election && last > election.last && (place !== null || !view.leaders.length);
   if (!election || isOver) {
-    const title = view.leaders.length ? "The latest steps." : "The latest steps. Nobody has won.";
+    const { leader, term } = (view.leaders[0] ?? view.nodes.find(({ isKnown, stand }) => isKnown && stand.leader))?.stand ?? {};
+    const isLost = leader && !elections.some((it) => it.term === term);
+    const outcome = isLost ? ` Node ${leader} leads term ${term}, but its record of winning is gone.` : leader ? "" : " Nobody has won.";
+    const title = `The latest steps.${outcome}`;
     return { title, first: Math.max(0, last + 1 - RECENT, (election?.last ?? -1) + 1), last };
   }
   const steps = election.last + 1 - election.first;

@@ -13,12 +13,20 @@ export function diagnosis(record, view) {
   const newest = view.nodes.some(({ isKnown }) => isKnown) && record.verdictAt("diagnosis", view);
   if (!newest) return h("p.soft", {}, "No diagnosis for this time.");
   const { findings, conclusion, notes, isCurrent, began } = newest;
+  if (!isCurrent && !findings.length) return h("p.warn", {}, "The nodes have changed, and the next diagnosis is not done yet.");
   const advised = ([kind, cause, advice]) => item(kind, capital(cause), advice.map((line) => h("p.soft", {}, withCode(line))));
   return [
     !isCurrent && h("p.warn", {}, `The nodes have changed since this diagnosis of ${clock(began)}.`),
-    findings.length ? h("ul", {}, findings.map(advised)) : h("p", { class: isCurrent ? "good" : "soft" }, conclusion),
+    findings.length ? h("ul", {}, findings.map(advised)) : h("p.good", {}, conclusion),
     h("ul.notes", {}, notes.map((line) => h("li", {}, line))),
   ];
+}
+
+/** The kinds of the findings, as buttons that lead to them. */
+export function findingKinds(record, view) {
+  const newest = !view.isDisconnected && record.verdictAt("diagnosis", view);
+  const kinds = [...new Set(newest?.isCurrent ? newest.findings.map(([kind]) => kind) : [])];
+  return kinds.length > 0 && [h("b.warn", {}, "The doctor finds:"), kinds.map((kind) => h("button", { "data-section": "diagnosis" }, kind))];
 }
 
 export function troubles(view) {
@@ -30,8 +38,10 @@ export function troubles(view) {
     const more = others.length ? `It is also out of contact with ${nodes(others)}.` : "It may still be running.";
     return item("unknown", `Node ${name} does not answer this page: ${why}. ${more}`);
   };
+  // A node without a leader guesses why each peer is unreachable, which the lines about those nodes say better.
+  const withoutUnknown = (text) => text.split(/(?=; node )/).filter((part) => !unknown.some(({ name }) => part.startsWith(`; node ${name}: `))).join("");
   const own = ({ name, frame }) =>
-    frame.troubles.filter((it) => !unknown.some((node) => isAbout(node.name, it))).map(([kind, text]) => item(kind, `Node ${name} says: ${text}`));
+    frame.troubles.filter((it) => !unknown.some((node) => isAbout(node.name, it))).map(([kind, text]) => item(kind, `Node ${name} says: ${withoutUnknown(text)}`));
   return [...unknown.map(absence), ...known.flatMap(own)];
 }
 

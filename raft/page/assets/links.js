@@ -1,16 +1,25 @@
 // Who hears whom. Only the node that should hear can say so.
 
 import { h } from "dom";
-import { isCurrent, linkOf } from "record";
-import { SECOND, time } from "units";
+import { SILENCE, isCurrent, linkOf } from "record";
+import { time } from "units";
 
 /** From this level on, each node tells each other one of its health once a second. */
 const LEVEL_OF_REPORTS = 10;
-const SILENCE = 2 * SECOND;
+
+/** Returns whether a link is known to be down before its silence has lasted long enough to show that. */
+function isFreshlyCut(from, to) {
+  const { heard } = linkOf(to, from.name);
+  if (from.isKnown && linkOf(from, to.name).failure && heard > 2 * to.frame.heartbeat) return true;
+  // In a replay, a later frame shows that nothing more arrived. Only a leader's links are never idle.
+  const isLed = [from, to].some(({ frame }) => frame?.stand.role === "leader");
+  return isLed && to.later?.kind === "frame" && linkOf({ frame: to.later }, from.name).heard > to.later.at - to.at;
+}
 
 /** Returns `heard`, `silent` or `unknown` for the direction from one node to another. */
 export function direction(from, to) {
   if (!to.isKnown) return "unknown";
+  if (isFreshlyCut(from, to)) return "silent";
   const step = to.since.findLast(({ what, about }) => about === from.name && ["gets", "loses"].includes(what));
   if (step) return step.what === "gets" ? "heard" : "silent";
   if (linkOf(to, from.name).heard < SILENCE) return "heard";

@@ -4,13 +4,14 @@ import { clients } from "clients";
 import { Demo } from "demo";
 import { byId, enable, h, reveal, show } from "dom";
 import { ROW, sequence, shownAt } from "elections";
-import { backups, diagnosis, troubles } from "findings";
+import { backups, diagnosis, findingKinds, troubles } from "findings";
 import { gapNotice } from "gaps";
 import { health } from "health";
 import { limits } from "limits";
 import { links } from "links";
 import { logs } from "logs";
 import { ring } from "nodes";
+import { outages } from "outages";
 import { Player } from "player";
 import { Record } from "record";
 import { words } from "rules";
@@ -45,6 +46,7 @@ function drawViews(view, shown, gap) {
   const fill = (id, draw) => show(byId(id), draw(byId(id).clientWidth));
   const [moment, warnings] = [player.moments[player.place], troubles(view)];
   show(byId("health"), health(record, view));
+  show(byId("problems"), outages(record), findingKinds(record, view));
   show(byId("backups"), backups(view));
   show(byId("diagnosis"), diagnosis(record, view));
   show(byId("troubles"), warnings);
@@ -141,11 +143,13 @@ function connectControls() {
   addEventListener("click", ({ target, detail: clicks }) => {
     // Space presses the control that has the focus, which only those expect who use the keyboard.
     if (clicks && document.activeElement.matches(PRESSED_BY_SPACE)) document.activeElement.blur();
+    if (target.dataset.time) player.goTo(Number(target.dataset.time));
+    if (target.dataset.section) reveal(byId(target.dataset.section));
     use(target.id);
   });
   addEventListener("keydown", (event) => {
     const id = { ArrowLeft: "back", ArrowRight: "forward", " ": "pause" }[event.key];
-    if (!id || event.altKey || event.metaKey || event.target.matches(id === "pause" ? `select, ${PRESSED_BY_SPACE}` : "select, #time")) return;
+    if (!id || event.altKey || event.metaKey || event.target.matches(id === "pause" ? `select, ${PRESSED_BY_SPACE}` : "select")) return;
     event.preventDefault();
     use(id);
   });

@@ -12,6 +12,9 @@ const OLDEST_VERDICT = 30 * SECOND;
 /** A node that has said nothing for this long is unknown: now, and where it has one frame a second. */
 const STALE = { now: 0.7 * SECOND, past: 2.5 * SECOND };
 
+/** A link without a message for this long is silent. */
+export const SILENCE = 2 * SECOND;
+
 const byName = new Intl.Collator("en", { numeric: true }).compare;
 
 /** Returns how many of these items, which are in the order of time, are not after `at`. */
@@ -144,7 +147,12 @@ export class Record {
     const [stand, age] = [report?.stand, isNow ? 0 : at - report?.at];
     const why = word?.why ?? "no answer";
     const isWitness = Boolean(frame?.members.find((member) => member.name === name)?.witness);
-    return { name, isRecorded: Boolean(word), isKnown, isWitness, role: isKnown ? stand.role : "unknown", stand, age, frame, since, heard, why };
+    // Only a frame has the leader's verdict on the cluster.
+    const isAsFramed = frame && isCurrent({ frame, stand }) && frame.stand.leader === stand.leader;
+    const verdict = (isAsFramed ? frame : report)?.verdict;
+    const later = frames[countUntil(frames, at + SILENCE)];
+    const role = isKnown ? stand.role : "unknown";
+    return { name, at, isRecorded: Boolean(word), isKnown, isWitness, role, stand, verdict, age, frame, later, since, heard, why };
   }
 }
 

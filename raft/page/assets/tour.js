@@ -1,5 +1,6 @@
 // One run through a tour: the stop that it is at, and whether that can be shown yet.
 
+import { SILENCE } from "record";
 import { SECOND } from "units";
 
 /** Maximum time to wait until the cluster is as a stop says. */
@@ -41,6 +42,14 @@ export class Tour {
 
   fail(why) {
     this.shown = { text: `The tour cannot go on. ${why}` };
+  }
+
+  /** Returns why the stop that is shown has become untrue, as by a command from another tab, if it has. */
+  whyOutdated(view) {
+    const name = this.#names.LEADER;
+    const { isKnown, role, heard } = view.nodes.find((node) => node.name === name) ?? {};
+    const hasLostLead = isKnown ? role !== "leader" : !(view.at - heard < SILENCE);
+    return this.#plan.stops[this.#place].needsLeader && hasLostLead && `Node ${name} no longer leads.`;
   }
 
   /** Shows the next stop if the cluster is ready for it. Returns why the tour cannot go on, if so. */

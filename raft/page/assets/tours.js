@@ -3,11 +3,13 @@
 // - `holds` says whether it is, and `text` describes it. Both get a scene: the live `view`, the `record`,
 //   the newest `election`, the last `answer` of the prompt, the view at the tour's `start`, and the nodes
 //   that were `leader` and `follower` then.
+// - `needsLeader` ends the tour if that node stops leading while the stop is shown.
 // - `about` is the id of the element that the text is about.
 // - `button` goes on, and runs `actions`: lines of the prompt, or `replay`, `victory` or `live` for the player.
 //
 // `undo` has the lines that repair the cluster if a tour ends early. LEADER and FOLLOWER stand for the names.
 
+import { direction } from "links";
 import { countDoomed } from "logs";
 import { marksOf } from "record";
 import { counted, time } from "units";
@@ -20,6 +22,9 @@ const isLoaded = ({ view, start }) => committed(view) >= committed(start) + LOAD
 
 const isSucceeded = ({ view: { leaders }, election, leader }) =>
   leaders.length === 1 && leaders[0].name !== leader.name && election?.term === leaders[0].stand.term && election.isCommitted;
+
+const isCutOff = ({ view, leader }) =>
+  view.nodes.every((other) => other === leader || (direction(leader, other) === "silent" && direction(other, leader) === "silent"));
 
 const follows = ({ role, stand }, { leaders }) => role === "follower" && stand.leader === leaders[0]?.name && !stand.forgetful;
 
@@ -34,6 +39,7 @@ const election = {
     {
       text: () => "Node LEADER leads: it orders all writes, and sends the others a heartbeat. Its process is real, so it can die.",
       about: "nodes",
+      needsLeader: true,
       button: "Kill it",
       actions: ["kill LEADER"],
     },
@@ -61,16 +67,23 @@ const election = {
 const minority = {
   undo: ["load off", "heal"],
   stops: [
-    { text: () => "Node LEADER leads. First, clients will write to all nodes.", about: "nodes", button: "Start the load", actions: ["load on"] },
+    {
+      text: () => "Node LEADER leads. First, clients will write to all nodes.",
+      about: "nodes",
+      needsLeader: true,
+      button: "Start the load",
+      actions: ["load on"],
+    },
     {
       holds: isLoaded,
       text: () => "The logs grow. Now node LEADER loses its links to the others, but not its clients.",
       about: "logs",
+      needsLeader: true,
       button: "Cut it off",
       actions: ["unplug LEADER"],
     },
     {
-      holds: isSucceeded,
+      holds: (scene) => isSucceeded(scene) && isCutOff(scene),
       text: ({ election }) => `The majority has elected node ${election.winner}, and node LEADER has stepped down.`,
       about: "nodes",
       button: "Go back to the election",

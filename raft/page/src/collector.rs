@@ -27,9 +27,13 @@ const MOST_NODES: usize = 64;
 #[derive(Clone, Debug)]
 pub struct Collector(Arc<Mutex<Collected>>);
 
+/// Returns the verdict that follows from one node's frame or step.
+pub type RecordJudge = fn(&Value) -> Value;
+
 #[derive(Debug)]
 struct Collected {
     cluster: String,
+    judge: RecordJudge,
     ring: Ring,
     nodes: BTreeMap<String, Watched>,
     wiped: BTreeSet<String>,
@@ -60,9 +64,14 @@ fn wall() -> i64 {
 
 impl Collector {
     /// Begins to watch the nodes with these names at these addresses, and all members that they name.
-    pub fn start(cluster: String, nodes: BTreeMap<String, String>) -> Collector {
+    pub fn start(
+        cluster: String,
+        nodes: BTreeMap<String, String>,
+        judge: RecordJudge,
+    ) -> Collector {
         let collected = Collected {
             cluster,
+            judge,
             ring: Ring::new(MOST_BYTES),
             nodes: BTreeMap::new(),
             wiped: BTreeSet::new(),
@@ -184,9 +193,13 @@ impl Collector {
         reader.next = reply["next"].as_u64().unwrap_or(0);
         let [own, wall] = [0, 1].map(|clock| reply["clocks"][clock].as_i64().unwrap_or(0));
         let shift = wall.saturating_sub(own).saturating_add(reader.skew);
+        let judge = all.judge;
         let placed = |mut item: Value| {
             item["at"] = item.get("at")?.as_i64()?.saturating_add(shift).into();
             item["node"] = name.into();
+            if item["stand"].is_object() {
+                item["verdict"] = judge(&item);
+            }
             Some(item)
         };
         if reply["lost"] != 0 {

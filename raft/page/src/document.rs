@@ -9,7 +9,7 @@ macro_rules! modules {
 
 const MODULES: &[(&str, &str)] = &modules!(
     "clients" "demo" "dom" "elections" "findings" "gaps" "health" "limits" "links" "logs" "main" "moments"
-    "nodes" "player" "record" "rules" "stages" "tour" "tours" "units" "work"
+    "nodes" "outages" "player" "record" "rules" "stages" "tour" "tours" "units" "work"
 );
 
 /// An import map gives each module its name, and has its text as a `data:` URL.

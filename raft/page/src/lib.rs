@@ -11,5 +11,5 @@ mod document;
 mod origin_check;
 mod server;
 
-pub use collector::Collector;
+pub use collector::{Collector, RecordJudge};
 pub use server::{ButtonHandler, serve};

@@ -250,7 +250,8 @@ impl Cluster {
         self.nodes.iter().filter(|node| node.is_awake()).count()
     }
 
-    fn majority(&self) -> usize {
+    /// Returns the number of votes that a leader needs.
+    pub fn majority(&self) -> usize {
         self.all_addresses().len() / 2 + 1
     }
 

@@ -74,7 +74,7 @@ impl Health {
         match &self.reason {
             Some(reason) if self.survives < 0 || lacks_storage => reason.clone(),
             Some(reason) => format!("{survives}; {reason}"),
-            None => survives,
+            None => format!("writes work; {survives}"),
         }
     }
 

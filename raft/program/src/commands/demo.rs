@@ -6,6 +6,7 @@ mod background_clients;
 mod formatting;
 mod live_page;
 mod load_test;
+mod lost_disks;
 mod network_faults;
 mod one_address;
 mod parser;

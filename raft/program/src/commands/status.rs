@@ -361,7 +361,7 @@ fn narrow_limits(status: &ClusterStatus, width: usize) -> Vec<String> {
 }
 
 fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
-    let verdict = verdict::summary(status, health);
+    let verdict = verdict::summary(status.term, status.leader.as_deref(), health);
     if status.leader.is_none() {
         return verdict;
     }

@@ -16,6 +16,7 @@ use console::{print, signals};
 use page::Collector;
 use servers::net::dns;
 
+use super::status::verdict;
 use crate::options;
 
 /// The default listen address of the page.
@@ -43,7 +44,7 @@ pub fn web(options: options::Web) -> anyhow::Result<()> {
         nodes.extend(other.map(|other| (other.node, cluster.address().to_owned())));
     }
     drop(cluster);
-    let collector = Collector::start(first.cluster, nodes);
+    let collector = Collector::start(first.cluster, nodes, verdict::for_record);
     let url = page::serve(listen, collector.clone(), None)?;
     verdicts::start_updating(&collector);
     print::line(open(&url))?;

@@ -8,8 +8,9 @@ use client::cluster::Cluster;
 use client::status;
 use page::Collector;
 
-use super::parser::Line;
+use super::parser::{Line, Target};
 use super::session::{LineResult, Session};
+use crate::commands::status::verdict;
 use crate::commands::web::{self, DEFAULT_LISTEN_ADDRESS, verdicts};
 
 /// Maximum number of button commands that can be queued while one runs.
@@ -35,15 +36,16 @@ impl Session {
     /// Runs the command of a pressed button. The output is not wrapped, because the browser does
     /// that.
     fn run_button_command(&mut self, line: &str) -> anyhow::Result<LineResult> {
-        // A second wipe would lock the node out for an hour, and most other buttons would wait for
-        // it.
-        if let Ok(Line::Wipe(target)) = Line::parse(line, self.cluster.nodes.len()) {
-            let (number, _) = self.resolve(target)?;
-            anyhow::ensure!(
-                !self.wiped.contains(&number),
-                "node {number} has already lost its disk, and a cluster readmits an empty node only \
-                 once an hour; choose another node"
-            );
+        match Line::parse(line, self.cluster.nodes.len()) {
+            Ok(Line::Wipe(target)) => {
+                let (number, _) = self.resolve(target)?;
+                self.require_harmless_wipe(number)?;
+            }
+            // A tour must not go on as if it had killed the node.
+            Ok(Line::Kill(Target::Node(number))) if self.cluster.node(number).pid().is_none() => {
+                self.require_running(number)?;
+            }
+            _ => {}
         }
         self.run(line, usize::MAX)
     }
@@ -54,7 +56,7 @@ impl Session {
         anyhow::ensure!(!awake.is_empty(), super::session::NO_NODE_RUNNING);
         let cluster = status::ask(&mut Cluster::new(Some(&awake))?)?.cluster;
         let nodes = self.cluster.nodes.iter().map(|node| (node.name.clone(), node.address.clone()));
-        let collector = Collector::start(cluster, nodes.collect());
+        let collector = Collector::start(cluster, nodes.collect(), verdict::for_record);
         let (pressed, lines) = mpsc::sync_channel(MAX_QUEUED_COMMANDS);
         let (session, told, count) =
             (self.weak_self.clone(), collector.clone(), self.cluster.nodes.len());

@@ -70,7 +70,7 @@ impl Session {
     pub(super) fn heal(&mut self) -> anyhow::Result<String> {
         let committed = self.cluster.highest_commit_index();
         self.cluster.links.heal();
-        if let Some(lack) = self.cluster.why_no_majority() {
+        if let Some(lack) = self.why_no_leader_is_possible() {
             return Ok(format!("healed all links; {lack}"));
         }
         self.cluster.wait_until_all_follow()?;

@@ -1,6 +1,6 @@
 //! Executes the commands of `raft demo`. Must never resend a command unless it certainly was not
 //! sent before. Commands for links are in `network_faults`, those for load, faults and
-//! linearizability in `load_test`, and the page in `live_page`.
+//! linearizability in `load_test`, `wipe` in `lost_disks`, and the page in `live_page`.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, Weak};
@@ -60,6 +60,8 @@ pub struct Session {
     pub(super) background: BackgroundClients,
     /// The numbers of the nodes whose data `wipe` has deleted.
     pub(super) wiped: BTreeSet<usize>,
+    /// Those of them that have not been seen to vote again.
+    pub(super) recovering: BTreeSet<usize>,
     /// The URL and the data collector of the live page, if it is being served.
     pub(super) page: Option<(String, Collector)>,
     /// A reference to this session, through which the page's buttons run commands.
@@ -82,6 +84,7 @@ impl Session {
             loads: 0,
             background: BackgroundClients::new(),
             wiped: BTreeSet::new(),
+            recovering: BTreeSet::new(),
             page: None,
             weak_self,
         }
@@ -93,6 +96,7 @@ impl Session {
         let line = Line::parse(line, self.cluster.nodes.len()).map_err(|error| anyhow!(error))?;
         self.cluster.interrupt.take(); // Ctrl-C was meant for an earlier line
         self.check_for_crashed_nodes()?;
+        self.note_recovered_nodes();
         let text = match line {
             Line::Empty => String::new(),
             Line::Quit => return Ok(LineResult::Quit),
@@ -310,7 +314,7 @@ impl Session {
         }
     }
 
-    fn require_running(&mut self, number: usize) -> anyhow::Result<()> {
+    pub(super) fn require_running(&mut self, number: usize) -> anyhow::Result<()> {
         let node = self.cluster.node(number);
         if node.is_paused() {
             bail!("node {number} is paused; 'resume {number}' resumes it");
@@ -363,14 +367,14 @@ impl Session {
         if let (Target::Node(number), _) | (Target::Leader, Some(number)) = (target, leader) {
             return Ok((number, leader));
         }
-        if let Some(lack) = self.cluster.why_no_majority() {
+        if let Some(lack) = self.why_no_leader_is_possible() {
             bail!("there is no leader now; {lack}");
         }
         let (elected, ..) = self.cluster.wait_for_leader(Instant::now())?;
         Ok((elected, Some(elected)))
     }
 
-    fn kill(&mut self, target: Target) -> anyhow::Result<String> {
+    pub(super) fn kill(&mut self, target: Target) -> anyhow::Result<String> {
         let (number, leader) = self.resolve(target)?;
         let Some(pid) = self.cluster.node(number).pid() else {
             return Ok(format!("node {number} is not running; 'restart {number}' starts it"));
@@ -382,22 +386,6 @@ impl Session {
         let role = if led { "leader, " } else { "" };
         let first = format!("killed node {number} ({role}process {pid})");
         Ok(format!("{first}\n{}", self.describe_leader_change(start, leader.is_some() && !led)?))
-    }
-
-    fn wipe(&mut self, target: Target) -> anyhow::Result<String> {
-        let (number, _) = self.resolve(target)?;
-        if self.cluster.nodes.len() < 3 {
-            bail!("a cluster of fewer than three nodes does not survive that; see --nodes");
-        }
-        let killed = self.cluster.node(number).pid().map(|_| self.kill(Target::Node(number)));
-        let killed = killed.transpose()?.map(|text| text + "\n").unwrap_or_default();
-        let directory = self.cluster.data_directory(number);
-        if directory.exists() {
-            std::fs::remove_dir_all(directory)?;
-        }
-        self.wiped.insert(number);
-        self.report_wiped();
-        Ok(format!("{killed}removed the data of node {number}; 'restart {number}' starts it empty"))
     }
 
     fn restart(&mut self, number: usize) -> anyhow::Result<String> {
@@ -414,7 +402,7 @@ impl Session {
                 format!("node {number} is running again (process {pid})")
             }
         };
-        if let Some(lack) = self.cluster.why_no_majority() {
+        if let Some(lack) = self.why_no_leader_is_possible() {
             return Ok(format!("{first}; {lack}"));
         }
         self.cluster.wait_until_all_follow()?;
@@ -456,7 +444,7 @@ impl Session {
         start: Instant,
         leader_stays: bool,
     ) -> anyhow::Result<String> {
-        if let Some(lack) = self.cluster.why_no_majority() {
+        if let Some(lack) = self.why_no_leader_is_possible() {
             return Ok(lack);
         }
         let (number, view, gap) = self.cluster.wait_for_leader(start)?;

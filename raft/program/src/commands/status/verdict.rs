@@ -9,6 +9,7 @@ use admin::protocol::health::{Health, Obstacle, list};
 use client::status::{ClusterStatus, MemberStatus};
 use console::exit::{self, Failure};
 use console::{print, text};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::diagnosis::summary::level_problem;
@@ -44,28 +45,44 @@ pub fn details(status: &ClusterStatus, health: &Health) -> Vec<String> {
 }
 
 /// Returns the leader and the verdict in one line. `health` is `None` if no leader has answered.
-pub fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
-    let Some(leader) = &status.leader else {
-        return format!("term {}, {}", status.term, Obstacle::NoLeader.text());
-    };
+pub fn summary(term: u64, leader: Option<&str>, health: Option<&Health>) -> String {
+    let Some(leader) = leader else { return format!("term {term}, {}", Obstacle::NoLeader.text()) };
     let verdict = health.map_or_else(
         || "only the leader knows how many failures the cluster survives".to_owned(),
         |health| text::plain(&health.summary()),
     );
-    format!("term {}, leader {leader}; {verdict}", status.term)
+    format!("term {term}, leader {leader}; {verdict}")
 }
 
 /// Returns the summary, the details and a severity for the live page, which colours them by
 /// severity.
 pub fn for_page(status: &ClusterStatus, health: Option<&Health>) -> Value {
     let details = health.map(|health| details(status, health)).unwrap_or_default();
+    page_verdict(status.term, status.leader.as_deref(), health, &details)
+}
+
+/// Like [`for_page`], from one node's frame or step. It serves for the time before the page was
+/// started.
+pub fn for_record(item: &Value) -> Value {
+    let (stand, health) = (&item["stand"], Health::deserialize(&item["health"]).ok());
+    let details = Vec::from_iter(health.iter().flat_map(Health::link_problems));
+    let term = stand["term"].as_u64().unwrap_or_default();
+    page_verdict(term, stand["leader"].as_str(), health.as_ref(), &details)
+}
+
+fn page_verdict(
+    term: u64,
+    leader: Option<&str>,
+    health: Option<&Health>,
+    details: &[String],
+) -> Value {
     let severity = match health {
-        None if status.leader.is_some() => "unknown",
+        None if leader.is_some() => "unknown",
         None | Some(Health { writes: false, .. }) => "unavailable",
         Some(health) if health.survives > 0 && details.is_empty() => "healthy",
         Some(_) => "degraded",
     };
-    json!({ "severity": severity, "summary": summary(status, health), "details": details })
+    json!({ "severity": severity, "summary": summary(term, leader, health), "details": details })
 }
 
 /// Checks that a node can be stopped without making the cluster unavailable, and prints the result.
