@@ -1,6 +1,8 @@
 //! `raft doctor` on real nodes, with one cause of slowness at a time. A busy machine adds true findings:
 //! each test ignores `overload`, and keeps its cause up until there is no other.
 
+mod outages;
+
 use std::process::Command;
 use std::sync::mpsc::{self, TryRecvError};
 use std::thread;

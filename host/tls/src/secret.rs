@@ -57,14 +57,18 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Explains why a handshake by the secret has failed at the end that began it. A node that has no
-/// secret closes the connection, or answers in another protocol.
+/// Explains why a handshake by the secret has failed at the end that began it. A node with another
+/// secret closes the connection without a word, but so does a proxy whose node is down.
 pub fn explain(error: io::Error) -> io::Error {
     use io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
     match error.kind() {
-        ConnectionReset | InvalidData | UnexpectedEof => refusal(
-            "the other end does not accept this cluster.secret; it has another or none, or it \
-             requires certificates",
+        ConnectionReset | UnexpectedEof => refusal(
+            "the other end closes the connection; the node is down behind a proxy, requires \
+             certificates, or does not accept this cluster.secret",
+        ),
+        InvalidData => refusal(
+            "the other end does not accept this cluster.secret; it has none, requires \
+             certificates, or is not a node, such as a proxy whose node is down",
         ),
         _ => error,
     }

@@ -16,7 +16,8 @@ use crate::secret::{self, Key};
 use crate::{describe, explain, name_of, refusal};
 
 /// The error if a node does not answer the beginning of TLS.
-pub const NO_TLS: &str = "the server closed the connection; is its tls.clients \"off\"?";
+pub const NO_TLS: &str =
+    "the server closed the connection; is its tls.clients \"off\", or is it down behind a proxy?";
 
 /// The reply of a server that accepts no more clients. It may come in plain text at any port.
 pub const FULL: &str = "-ERR max number of clients reached\r\n";

@@ -351,7 +351,7 @@ impl Client {
     fn log_in_after_secret(mut self, settings: &LoginSettings) -> io::Result<Client> {
         HAS_PROVED_SECRET.get_or_init(|| ());
         if PREFERS_SECRET.get().is_some() {
-            return self.probe(&["PING"]).map(|_| self);
+            return self.probe(&config::tls::PROBE).map(|_| self);
         }
         self.probe(&PING_AS_CLIENT)?;
         let is_wanted = settings.is_explicit.get().and(PREFERS_PASSWORD.get());

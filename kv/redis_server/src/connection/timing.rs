@@ -1,8 +1,11 @@
 //! Tracks when a batch's timeout starts, and the latency that its client sees, excluding any
 //! blocking that the client asked for. Must not read a clock.
 
+use admin::protocol::protection::PING_AS_CLIENT;
+use config::tls::PROBE;
 use servers::group::api::Outcome;
 use states::{Micros, Time};
+use store::arguments::Arguments;
 
 use super::Connection;
 use crate::server::client_list::Client;
@@ -64,11 +67,21 @@ impl<B> Connection<B> {
         let took = self.timing.end_batch(&self.client_session.client, now);
         // Of the commands that the server answers itself, clients use only `PING` to measure
         // latency.
-        if outcome.is_none() && self.client_session.client.command.get() != "ping" {
+        if outcome.is_none()
+            && (self.client_session.client.command.get() != "ping" || self.is_probe_of_tool())
+        {
             return;
         }
         let writes = self.requests.writes();
         let is_done = matches!(outcome, None | Some(Outcome::Done { .. }));
         self.permit.server.client_latency.borrow_mut().note(count, writes, took, is_done);
+    }
+
+    /// Returns whether the batch is a `PING` with which a subcommand sets up its connection.
+    fn is_probe_of_tool(&self) -> bool {
+        self.requests.iter_batch().all(|(_, request)| {
+            let message = Arguments::decode(request).and_then(Iterator::last);
+            [PROBE, PING_AS_CLIENT].iter().any(|[_, probe]| message == Some(probe.as_bytes()))
+        })
     }
 }

@@ -14,7 +14,7 @@ use console::units::rounded_size;
 use console::{print, text};
 use serde::Serialize;
 
-use crate::diagnosis::survey::{self, NoAnswer, Survey};
+use crate::diagnosis::survey::{self, NoAnswer, Survey, Wait};
 use crate::options;
 
 /// How long the load is measured. This is less than the shortest possible idle `timeout`, so that
@@ -60,8 +60,10 @@ pub fn clients(options: options::Clients) -> anyhow::Result<()> {
     if first.embedded.is_some() {
         return Err(Failure::new(exit::FAILED, "embedded nodes have no Redis clients").into());
     }
-    if let Some(user) = &options.disconnect {
-        let survey = survey::ask_within(TIMEOUT, &first, &address, |it| disconnect(it, user));
+    if let Some(user) = options.disconnect {
+        let survey = survey::ask_within(Wait::UpTo(TIMEOUT), &first, &address, move |it| {
+            disconnect(it, &user)
+        });
         for (status, count) in &survey.answers {
             let plural = if *count == 1 { "" } else { "s" };
             let node = text::plain(&status.node);
@@ -69,7 +71,7 @@ pub fn clients(options: options::Clients) -> anyhow::Result<()> {
         }
         return Ok(require_all_answered(&first, &survey)?);
     }
-    let survey = survey::ask_within(TIMEOUT, &first, &address, measure);
+    let survey = survey::ask_within(Wait::UpTo(TIMEOUT), &first, &address, measure);
     let mut rows = Vec::from_iter(survey.answers.iter().flat_map(|(status, groups)| {
         groups.iter().map(|(group, load)| Row { node: &status.node, group, load })
     }));

@@ -3,18 +3,18 @@
 use std::io::IsTerminal;
 
 use client::cluster::Cluster;
-use client::status;
 use console::exit::{self, Failure};
 use console::{print, text};
 
 use crate::diagnosis::doctor::{self, report};
+use crate::diagnosis::survey;
 use crate::options;
 use crate::terminal::screen;
 
 /// Runs the subcommand.
 pub fn doctor(options: options::Doctor) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?;
-    let (first, address) = (status::ask(&mut cluster)?, cluster.address().to_owned());
+    let (first, address) = (survey::first_status(&mut cluster)?, cluster.address().to_owned());
     drop(cluster); // its connection would count against the node's limit
     let evidence = doctor::examine(first, &address, options.last);
     let diagnosis = report::of(&evidence);

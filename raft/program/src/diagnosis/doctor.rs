@@ -21,10 +21,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use self::evidence::{Evidence, ExaminedNode, Frame, Measurements};
-use super::elections;
-use super::survey::{self, NoAnswer, Survey};
+use super::elections::{self, Answers};
+use super::survey::{self, NoAnswer, Survey, Wait};
 
-/// Maximum time to wait for a reply. A node that runs long commands must not look dead.
+/// Maximum time to wait for a node that the others hear. One that runs long commands must not look dead.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of items beyond the expected frames to read from a node's record at first, to allow for
 /// election events.
@@ -36,18 +36,26 @@ const PAGE_PERIOD: Duration = Duration::from_secs(30);
 /// `address`.
 pub fn examine(first: ClusterStatus, address: &str, period: Duration) -> Evidence {
     let mut evidence = gather(first.clone(), address, period);
-    if evidence.status.leader.is_none() {
-        evidence.why_no_leader = elections::ask_members(first, address).why_no_leader();
-    }
+    evidence.why_no_leader = ask_why(&evidence, first, address).and_then(|it| it.why_no_leader());
     evidence
+}
+
+/// Asks for the election histories, if there is no leader. Does not wait for silent members again.
+fn ask_why(evidence: &Evidence, mut first: ClusterStatus, address: &str) -> Option<Answers> {
+    evidence.status.leader.is_none().then(|| {
+        first.leader = None;
+        for member in first.members.iter_mut().filter(|it| evidence.is_silent(&it.name)) {
+            member.address.clear();
+        }
+        elections::ask_members(first, address)
+    })
 }
 
 /// Returns the diagnosis for the live page. It names no key and no client.
 pub fn for_page(first: ClusterStatus, address: &str) -> Value {
     let mut evidence = gather(first.clone(), address, PAGE_PERIOD);
     evidence.redact();
-    if evidence.status.leader.is_none() {
-        let mut answers = elections::ask_members(first, address);
+    if let Some(mut answers) = ask_why(&evidence, first, address) {
         redact_warnings(&mut answers.status.troubles);
         evidence.why_no_leader = answers.why_no_leader();
     }
@@ -60,7 +68,9 @@ fn redact_warnings(warnings: &mut [TroubleStatus]) {
 
 fn gather(first: ClusterStatus, address: &str, period: Duration) -> Evidence {
     let Survey { answers, failures, leader, health, kinds } =
-        survey::ask_within(TIMEOUT, &first, address, |client| measure(client, period));
+        survey::ask_within(Wait::WhileHeard(TIMEOUT), &first, address, move |client| {
+            measure(client, period)
+        });
     let statuses = answers.iter().map(|(status, _)| status);
     let newest = statuses.max_by_key(|it| (it.term, it.role == "leader", it.leader.is_some()));
     let status = leader.or(newest.cloned()).unwrap_or(first);

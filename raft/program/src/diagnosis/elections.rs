@@ -9,7 +9,7 @@ use client::Client;
 use client::cluster::Cluster;
 use client::history::Account;
 use client::info::Info;
-use client::status::{self, ClusterStatus, TroubleStatus};
+use client::status::{ClusterStatus, TroubleStatus};
 use messages::NodeKind;
 
 use self::sentences::{ClusterTraits, why_leader, why_no_leader};
@@ -44,7 +44,7 @@ impl Answers {
 /// Asks all members for their status and their history of elections.
 pub fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
     let mut cluster = Cluster::new(at)?;
-    let first = status::ask(&mut cluster)?;
+    let first = survey::first_status(&mut cluster)?;
     Ok(ask_members(first, cluster.address()))
 }
 

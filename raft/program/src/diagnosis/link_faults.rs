@@ -66,7 +66,8 @@ impl LinkFault {
             }
             LinkFault::Rejected => {
                 "compare cluster.secret, tls.peers and peer.transport. The server log of the node \
-                 that closes the connection gives the reason"
+                 that closes the connection gives the reason; if it has none, check any proxy \
+                 before its peer port"
             }
             LinkFault::OtherProgram => {
                 "correct the peer address in cluster.members, or stop the program that has taken \
@@ -94,13 +95,35 @@ pub fn transports_differ<'a>(statuses: impl IntoIterator<Item = &'a ClusterStatu
 
 /// Returns whether a node is running, but has refused the secret of the command that asked it.
 pub fn refuses_secret(warning: &TroubleStatus) -> bool {
-    warning.kind == "error" && LinkFault::of(&warning.text, false) == LinkFault::Secret
+    warning.kind == "error" && warning.text.contains("cluster.secret")
 }
 
 /// Returns the nodes that a `no-leader` warning lists as unreachable, each with the reason.
 pub fn missed_by(warning: &TroubleStatus) -> impl Iterator<Item = (&str, &str)> {
     let text = if warning.kind == "no-leader" { &*warning.text } else { "" };
     text.split("; node ").skip(1).filter_map(|part| part.split_once(": "))
+}
+
+/// Returns a warning without what it guesses about nodes that are down, or `None` if it has nothing
+/// else to say. A proxy for such a node closes connections, which alone suggests wrong settings.
+pub fn without_guesses(
+    warning: &TroubleStatus,
+    is_down: impl Fn(&str) -> bool,
+) -> Option<TroubleStatus> {
+    if warning.kind == "unreached" && warning.about.as_deref().is_some_and(&is_down) {
+        return None;
+    }
+    let mut text = warning.text.clone();
+    for (node, reason) in missed_by(warning).filter(|(node, _)| is_down(node)) {
+        if LinkFault::of(reason, false) == LinkFault::Rejected {
+            // The guess follows the observation. What comes after it is about the reporting node.
+            let guess = reason.split("; ").nth(1).unwrap_or_default();
+            let observed = reason.replacen(&format!("; {guess}"), "", 1);
+            text = text
+                .replace(&format!("node {node}: {reason}"), &format!("node {node}: {observed}"));
+        }
+    }
+    Some(TroubleStatus { text, ..warning.clone() })
 }
 
 #[cfg(test)]
@@ -115,6 +138,8 @@ mod tests {
         let other = |why: &str| LinkFailure::Other { address: address(), why: why.to_owned() };
         let secret = "the other end does not accept this cluster.secret; it has another or none, or \
                       it requires certificates";
+        let closed = "the other end closes the connection; the node is down behind a proxy, requires \
+                      certificates, or does not accept this cluster.secret";
         for (failure, expected) in [
             (LinkFailure::Refused { address: address() }, LinkFault::NotListening),
             (LinkFailure::Silent { address: address() }, LinkFault::Network),
@@ -129,6 +154,7 @@ mod tests {
             (LinkFailure::AnotherService { address: address() }, LinkFault::OtherProgram),
             (LinkFailure::Closed { address: address() }, LinkFault::Rejected),
             (other(secret), LinkFault::Secret),
+            (other(closed), LinkFault::Rejected),
             (other("the certificate has expired; renew it"), LinkFault::Certificate),
             (other("No route to host (os error 113)"), LinkFault::Network),
         ] {

@@ -37,7 +37,20 @@ pub fn warnings(
             found.push(warning.clone());
         }
     }
+    if let Some(health) = leader.and_then(|leader| leader.health.as_ref()) {
+        found.iter_mut().for_each(|it| drop_outdated_tolerance(&mut it.text, health.survives));
+    }
     found
+}
+
+/// Removes the fault tolerance from the end of a warning, unless it still holds. A warning outlasts
+/// its cause by some seconds, and keeps its last text.
+fn drop_outdated_tolerance(text: &mut String, survives: i64) {
+    if let Some((problem, tolerance)) = text.rsplit_once("; the cluster survives ")
+        && !tolerance.starts_with(&format!("{survives} "))
+    {
+        text.truncate(problem.len());
+    }
 }
 
 /// Explains that nodes of this version refuse clients at the cluster's level, if they do. A leader of

@@ -45,6 +45,12 @@ impl Evidence {
         }
     }
 
+    /// Returns whether a member has not answered, not even with an error.
+    pub fn is_silent(&self, name: &str) -> bool {
+        !self.nodes.iter().any(|it| it.name() == name)
+            && !self.failures.iter().any(|it| it.node == name)
+    }
+
     pub fn kind_of(&self, name: &str) -> NodeKind {
         self.kinds.get(name).copied().unwrap_or_default()
     }
@@ -130,9 +136,13 @@ pub struct LeadershipState {
     pub leader: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub struct Link {
     pub name: String,
+    /// The time since the peer's last message, if there was one.
+    pub heard: Option<u64>,
+    /// Why the peer cannot be reached.
+    pub failure: Option<String>,
     /// The shortest round trip in this frame.
     pub least: Option<u64>,
     /// The shortest round trip since the node started.

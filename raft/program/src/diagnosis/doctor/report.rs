@@ -71,10 +71,7 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
     }
     let statuses = Vec::from_iter(nodes.iter().map(|node| &node.status));
     let mut warnings = summary::warnings(Some(status), &statuses, status);
-    let is_silent = |member: &&MemberStatus| {
-        !nodes.iter().any(|it| it.name() == member.name)
-            && !failures.iter().any(|it| it.node == member.name)
-    };
+    let is_silent = |member: &&MemberStatus| evidence.is_silent(&member.name);
     let mut findings = Vec::from_iter(
         status.members.iter().filter(is_silent).map(|it| silent_node_finding(it, evidence)),
     );

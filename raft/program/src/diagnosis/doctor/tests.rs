@@ -78,7 +78,7 @@ fn paused(millis: u64, paused: u64) -> Host {
 /// Returns a link whose round trip was `first` when the nodes started, and is `millis` now.
 fn link(name: &str, first: u64, millis: u64) -> Link {
     let [distance, least] = [first, millis].map(|it| Some(it * MILLISECOND));
-    Link { name: name.into(), least, distance }
+    Link { name: name.into(), heard: Some(0), least, distance, failure: None }
 }
 
 fn pipelining(waited: u64) -> Option<BusyClient> {
@@ -229,6 +229,36 @@ fn the_few_retransmissions_to_a_stalled_node_are_no_packet_loss() {
     };
     check(&stalling(2), &["paused"], "node c was paused");
     check(&stalling(8), &["paused", "packet-loss"], "");
+}
+
+#[test]
+fn retransmissions_to_a_dead_host_are_no_packet_loss() {
+    let with_dead_host = |per_second, failure: &str| {
+        let mut evidence = cluster(|name, frame, _| {
+            let silent_for = (12 * SECOND).checked_sub(frame.ago).filter(|_| name == "a");
+            let retransmitted =
+                silent_for.map_or(0, |it| if it < SECOND { 90 } else { per_second });
+            frame.host = Host { segments: 100, retransmitted, ..Host::default() };
+            let (heard, failure) = (silent_for.or(Some(0)), silent_for.map(|_| failure.to_owned()));
+            frame.links =
+                vec![link("b", 1, 1), Link { name: "c".into(), heard, failure, ..Link::default() }];
+            frame.felt = felt(if silent_for.is_some() { 300 } else { 4 });
+        });
+        evidence.nodes.pop();
+        evidence
+    };
+    check(&with_dead_host(4, "nobody answers at c:1"), &["silent", "slow-requests"], "");
+    check(&with_dead_host(35, "nobody answers at c:1"), &["silent", "packet-loss"], "20.0% at");
+    check(&with_dead_host(4, "nothing listens at c:1"), &["silent", "packet-loss"], "3.8% at");
+}
+
+#[test]
+fn a_warning_does_not_contradict_the_verdict() {
+    let mut evidence = cluster(|_, _, _| {});
+    warn(&mut evidence, 1, "restless", None);
+    evidence.nodes[1].status.troubles[0].text += "; the cluster survives 0 more failures";
+    evidence.status.health = Some(Health { survives: 1, ..Health::default() });
+    check(&evidence, &["restless"], "node b says: it hurts\n");
 }
 
 #[test]
@@ -386,7 +416,7 @@ fn the_verdict_is_a_finding_unless_a_warning_explains_it() {
     evidence.health = Some(Health { broken_links, ..Health::default() });
     check(&evidence, &["broken-link"], "messages from node b do not reach node c.");
     warn(&mut evidence, 1, "unreached", Some("c"));
-    check(&evidence, &["unreached"], "Cluster: survives 0 more failures.");
+    check(&evidence, &["unreached"], "Cluster: writes work; survives 0 more failures.");
 
     let mut evidence = cluster(|_, _, _| {});
     let (obstacle, reason) = (Some("full-memory".into()), Some("it is full".into()));

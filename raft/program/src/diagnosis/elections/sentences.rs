@@ -117,48 +117,8 @@ pub fn why_no_leader(
     let newest = events(accounts).map(|(_, past)| past.term).max().unwrap_or_default();
     let late = || events(accounts).filter(|(_, past)| past.term + 1 >= newest);
     let is_recovering: BTreeSet<&str> = names().filter(|name| recovering.contains(*name)).collect();
-    let mut lines = Vec::new();
-    if answers < majority + is_recovering.len() {
-        lines.push(format!(
-            "{answers} of {voters} voters answer, and a leader needs the votes of {majority}"
-        ));
-    } else {
-        lines.push(format!(
-            "{answers} of {voters} voters answer, and {majority} could elect a leader"
-        ));
-    }
-    lines.extend(describe_silent_members(accounts, status));
-    lines.extend(is_recovering.iter().map(|node| {
-        format!(
-            "node {node} does not vote: it may have lost votes and entries, because its data \
-             directory was empty or is an older copy"
-        )
-    }));
-    lines.extend(status.troubles.iter().map(survey::line));
-    // These nodes have stopped on purpose, and their warnings say how to go on. Starting or recovering
-    // the old voters could leave two clusters serving.
-    if status.troubles.iter().any(|it| ["takeover", "superseded"].contains(&&*it.kind)) {
-        return lines;
-    }
     // Before the first term, empty nodes may still elect each other, and nothing can be recovered.
     let lost = if status.term > 0 { is_recovering.clone() } else { BTreeSet::new() };
-    if voters - lost.len() < majority && !lost.is_empty() {
-        lines.push(
-            "too few voters have intact data, so waiting will not help: put their current data \
-             directories back, or run `raft recover`, as docs/disasters.md describes"
-                .to_owned(),
-        );
-        return lines;
-    }
-    if answers < majority + lost.len() && describe_silent_members(accounts, status).is_some() {
-        lines.push(if *has_standbys { START_OR_TAKE_OVER } else { START_OR_RECOVER }.to_owned());
-    }
-    let refusing = status.troubles.iter().filter(|it| link_faults::refuses_secret(it));
-    let refusing: BTreeSet<&str> = refusing.map(|it| &*it.node).collect();
-    if !refusing.is_empty() {
-        let remedy = LinkFault::Secret.remedy();
-        lines.push(format!("this command's secret is refused by {}: {remedy}", nodes(&refusing)));
-    }
     // Exclude recovering nodes: they request no votes, so the others do not hear from them even on
     // a working network.
     let running = &answering - &lost;
@@ -167,6 +127,42 @@ pub fn why_no_leader(
         .filter(|(node, _)| running.contains(node))
         .map(|(node, reason)| (node, LinkFault::of(reason, *transports_differ)))
         .unzip();
+    let links = if cut_off.is_empty() { "" } else { " but do not all reach each other" };
+    let mut lines = vec![format!(
+        "{answers} of {voters} voters answer{links}, and a leader needs the votes of {majority}"
+    )];
+    lines.extend(describe_silent_members(accounts, status));
+    lines.extend(is_recovering.iter().map(|node| {
+        format!(
+            "node {node} does not vote: it may have lost votes and entries, because its data \
+             directory was empty or is an older copy"
+        )
+    }));
+    let silent = silent_members(accounts, status);
+    let relevant = |it| link_faults::without_guesses(it, |node| silent.contains(node));
+    lines.extend(status.troubles.iter().filter_map(relevant).map(|it| survey::line(&it)));
+    // These nodes have stopped on purpose, and their warnings say how to go on. Starting or recovering
+    // the old voters could leave two clusters serving.
+    if status.troubles.iter().any(|it| ["takeover", "superseded"].contains(&&*it.kind)) {
+        return lines;
+    }
+    if voters - lost.len() < majority && !lost.is_empty() {
+        lines.push(
+            "too few voters have intact data, so waiting will not help: put their current data \
+             directories back, or run `raft recover`, as docs/disasters.md describes"
+                .to_owned(),
+        );
+        return lines;
+    }
+    if answers < majority + lost.len() && !silent.is_empty() {
+        lines.push(if *has_standbys { START_OR_TAKE_OVER } else { START_OR_RECOVER }.to_owned());
+    }
+    let refusing = status.troubles.iter().filter(|it| link_faults::refuses_secret(it));
+    let refusing: BTreeSet<&str> = refusing.map(|it| &*it.node).collect();
+    if !refusing.is_empty() {
+        let remedy = LinkFault::Secret.remedy();
+        lines.push(format!("this command's secret is refused by {}: {remedy}", nodes(&refusing)));
+    }
     if !cut_off.is_empty() {
         // Prefer specific causes: a node that cannot connect also looks silent to the other end,
         // which knows no cause.
@@ -199,14 +195,18 @@ pub fn why_no_leader(
     lines
 }
 
-/// Returns a line that names the members that do not answer for no known reason, if any.
-fn describe_silent_members(accounts: &[Account], status: &ClusterStatus) -> Option<String> {
+/// Returns the members that do not answer for no known reason.
+fn silent_members<'a>(accounts: &[Account], status: &'a ClusterStatus) -> BTreeSet<&'a str> {
     let answers = |name: &str| {
         accounts.iter().any(|account| account.node == name)
             || status.troubles.iter().any(|it| it.node == name && survey::is_failure(it))
     };
     let names = status.members.iter().map(|member| &*member.name);
-    let silent: BTreeSet<&str> = names.filter(|name| !answers(name)).collect();
+    names.filter(|name| !answers(name)).collect()
+}
+
+fn describe_silent_members(accounts: &[Account], status: &ClusterStatus) -> Option<String> {
+    let silent = silent_members(accounts, status);
     let verb = if silent.len() == 1 { "does" } else { "do" };
     (!silent.is_empty()).then(|| format!("{} {verb} not answer now", nodes(&silent)))
 }
@@ -345,6 +345,33 @@ mod tests {
         let lines = why_no_leader(&accounts[..1], &refusal, &ClusterTraits::default());
         let expected = format!("this command's secret is refused by node 2: {remedy}");
         assert_eq!(lines.last(), Some(&expected));
+    }
+
+    #[test]
+    fn running_voters_that_are_cut_off_are_named_as_the_cause_first() {
+        let accounts = ["1", "2", "3"].map(|node| account(node, &[]));
+        let status = warned("no-leader", "no leader; node 1: silent; node 3: silent");
+        assert_eq!(
+            why_no_leader(&accounts, &status, &ClusterTraits::default())[0],
+            "3 of 3 voters answer but do not all reach each other, and a leader needs the votes of 2"
+        );
+    }
+
+    #[test]
+    fn settings_are_not_suspected_for_nodes_that_are_down() {
+        let closed = servers::transport::LinkFailure::Closed { address: "a:1".into() };
+        let text = format!("no leader; node 1: {closed}; node 3: nothing listens at c:1");
+        let mut status = warned("no-leader", &text);
+        let unreached = warned("unreached", &closed.to_string()).troubles.remove(0);
+        status.troubles.push(TroubleStatus { about: Some("1".into()), ..unreached });
+        assert_eq!(
+            why_no_leader(&[account("2", &[])], &status, &ClusterTraits::default())[2..],
+            [
+                "node 2 says: no leader; node 1: the process listening at a:1 closes the \
+                 connection; node 3: nothing listens at c:1",
+                START_OR_RECOVER
+            ]
+        );
     }
 
     #[test]

@@ -30,7 +30,9 @@ pub fn inner_paths_from_log(log: &str) -> Vec<PathBuf> {
     let quoted = log.lines().filter_map(|line| line.split_once("Creating backend with remote "));
     let paths = quoted.filter_map(|(_, path)| serde_json::from_str::<String>(path).ok());
     let is_named_remote = |path: &String| {
-        path.trim_start_matches(':').split_once(':').is_some_and(|(remote, _)| !remote.contains(['/', ',']))
+        path.trim_start_matches(':')
+            .split_once(':')
+            .is_some_and(|(remote, _)| !remote.contains(['/', ',']))
     };
     BTreeSet::from_iter(paths.filter(is_named_remote).map(PathBuf::from)).into_iter().collect()
 }

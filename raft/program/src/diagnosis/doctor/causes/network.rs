@@ -6,12 +6,21 @@ use admin::server::record::Host;
 use messages::NodeKind;
 
 use super::super::distance;
-use super::super::evidence::{ExaminedNode, Frame, MILLISECOND, SECOND, format_micros};
+use super::super::evidence::{
+    Evidence, ExaminedNode, Frame, Link, MILLISECOND, SECOND, format_micros,
+};
 use super::super::latency::BASE_THRESHOLD;
 use super::{CauseSearch, Finding, Period, combine_observations};
+use crate::diagnosis::link_faults::LinkFault;
 
 /// By how much a round trip must exceed the baseline for the link to count as slow.
 const SLOW_ROUND_TRIP: u64 = 20 * MILLISECOND;
+/// How long a peer must be unheard to count as silent. Each node reports to each other once a second.
+const SILENCE: u64 = 2 * SECOND;
+/// For how long the last messages to a silent host are retransmitted in quick succession.
+const RETRANSMISSION_BURST: u64 = 4 * SECOND;
+/// Retransmissions per second that a silent host explains after that, mostly of connection requests.
+const RETRANSMISSIONS_PER_SILENT_HOST: u64 = 10;
 
 /// Detects packet loss: at least two retransmitted segments per second, and 1% of all. The
 /// threshold is higher for a node that stalls or is short of CPU, since its late acknowledgements
@@ -35,12 +44,44 @@ pub fn minor_packet_loss(search: &CauseSearch) -> Option<Finding> {
     })
 }
 
+/// Returns how many of a frame's retransmissions may have gone to hosts that were down or cut off.
+/// The kernel counts them for all destinations together.
+fn retransmissions_to_silent_hosts(evidence: &Evidence, node: &str, frame: &Frame) -> u64 {
+    let frames = evidence.nodes.iter().filter(|it| it.name() == node);
+    let frames = frames.flat_map(|it| &it.measured.frames);
+    let of_peer = |peer: &Link| {
+        // A silence shows only in later frames, and its retransmissions outlast it a little.
+        let near = frames.clone().filter(|it| it.ago <= frame.ago + SILENCE);
+        let began = near.filter_map(|it| {
+            let link = it.links.iter().find(|link| link.name == peer.name)?;
+            let heard = link.heard.unwrap_or(u64::MAX);
+            let is_last = it.ago < SILENCE && evidence.is_silent(&link.name);
+            // A host that refuses connections is up, and causes no retransmissions.
+            let fault = link.failure.as_deref().map(|reason| LinkFault::of(reason, false));
+            let is_silent = (heard >= SILENCE || is_last) && fault != Some(LinkFault::NotListening);
+            is_silent.then(|| it.ago.saturating_add(heard)).filter(|began| *began >= frame.ago)
+        });
+        match began.min() {
+            None => 0,
+            Some(began) if began - frame.ago <= RETRANSMISSION_BURST => u64::MAX,
+            Some(_) => RETRANSMISSIONS_PER_SILENT_HOST,
+        }
+    };
+    frame.links.iter().map(of_peer).fold(0, u64::saturating_add)
+}
+
 fn retransmissions(
     search: &CauseSearch,
     holds: impl Fn(&Frame, u64, u64) -> bool,
 ) -> Option<Finding> {
     let seen = search.in_frames(|node, frame| {
-        let Host { segments, retransmitted: lost, .. } = frame.host;
+        let Host { segments, retransmitted, .. } = frame.host;
+        let lost = match retransmitted {
+            0 => return None,
+            all => {
+                all.saturating_sub(retransmissions_to_silent_hosts(search.evidence, node, frame))
+            }
+        };
         let all = segments + lost;
         let share = 100.0 * lost as f64 / all as f64;
         let text = || format!("{share:.1}% at node {node}");
