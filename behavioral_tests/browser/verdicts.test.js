@@ -97,7 +97,7 @@ onStage("a hung majority is diagnosed within 5 s, and a page that is opened late
 onStage("a time in which all nodes hung is an outage", async (stage, page) => {
   for (const node of [...(await stage.inRole("follower")), ...(await stage.inRole("leader"))]) stage.type(`pause ${node}`);
   await stage.shows("#health", "No node answers");
-  await eventually(async () => assert.equal(await page.locator(".node", { hasText: /for ([6-9]\.|\d\d)/ }).count(), 3));
+  await eventually(async () => assert.equal(await page.locator(".node", { hasText: /for ([6-9]\.\d|\d\d) s/ }).count(), 3));
   for (const node of await stage.inRole("unknown")) stage.type(`resume ${node}`);
   await stage.shows("#problems", /Writes were down:.*\(([3-9]|\d\d) s\)/);
 });

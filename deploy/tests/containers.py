@@ -12,7 +12,14 @@ class Compose(Containers):
     def up(self, name):
         service = self.services[name]
         volumes = [f"--volume={volume['source']}:{volume['target']}" for volume in service.get("volumes", [])]
-        flags = ["--detach", "--memory", service["mem_limit"], *volumes, service["image"], *(service.get("command") or [])]
+        flags = [
+            "--detach",
+            "--memory",
+            service["mem_limit"],
+            *volumes,
+            service["image"],
+            *(service.get("command") or []),
+        ]
         self.name({name: self.container(service["hostname"], service["environment"], *flags)})
 
     def await_health(self):
