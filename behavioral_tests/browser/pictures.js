@@ -33,7 +33,7 @@ async function trickle(address, seconds) {
 
 /** Shows a healthy cluster that has been through one failover. */
 async function forReadme(browser) {
-  const stage = await Stage.open(browser, [], { viewport: { width: 1280, height: 1200 } });
+  const stage = await Stage.open(browser, [], { viewport: { width: 1280, height: 1380 } });
   await stage.press("Kill the leader");
   await stage.press("Restart", (await stage.inRole("unknown"))[0]);
   await trickle((await stage.status()).leader_address, 32);

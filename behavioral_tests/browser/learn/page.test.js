@@ -167,7 +167,8 @@ onPage("on a small laptop, each step's text is in sight together with the messag
   for (const script of scriptsOf("lessons")) {
     await open(page, `script=${script}`);
     for (const sentence of sentences(script)) {
-      await page.click("#next");
+      // Before a click, Playwright would scroll Firefox.
+      await page.keyboard.press("ArrowRight");
       for (const part of ["#prose", "#network", "#nodes .row:last-child .entries"]) assert.ok(await isInSight(page, part), `${part} at: ${sentence}`);
     }
   }

@@ -6,7 +6,7 @@ const { launch } = require("../stage.js");
 const ROOT = `${__dirname}/../../..`;
 
 async function take(browser, path, [script, steps], width, colorScheme) {
-  const page = await browser.newPage({ viewport: { width, height: 800 }, colorScheme, reducedMotion: "reduce" });
+  const page = await browser.newPage({ viewport: { width, height: 920 }, colorScheme, reducedMotion: "reduce" });
   await page.goto(`file://${ROOT}/target/learn/page/index.html#script=${script}`);
   for (let step = 0; step < steps; step++) await page.click("#next");
   await page.setViewportSize({ width, height: await page.evaluate(() => document.body.scrollHeight) });
