@@ -36,7 +36,10 @@ async function forReadme(browser) {
   const stage = await Stage.open(browser, [], { viewport: { width: 1280, height: 1380 } });
   await stage.press("Kill the leader");
   await stage.press("Restart", (await stage.inRole("unknown"))[0]);
-  await trickle((await stage.status()).leader_address, 32);
+  const address = (await stage.status()).leader_address;
+  await trickle(address, 32);
+  // A busy machine adds true findings, which pass.
+  for (let tries = 0; tries < 60 && !(await stage.page.locator("#diagnosis .good").count()); tries++) await trickle(address, 2);
   await stage.shows("#health", "survives 1 more failure");
   await stage.page.mouse.move(0, 0);
   await stage.page.screenshot({ path: `${__dirname}/../../docs/page.png` });
