@@ -10,15 +10,18 @@ use rmp::decode::read_str_len;
 use rmp::encode::{ByteBuf, write_str_len};
 
 use super::blocks::Blocks;
-use crate::batteries::wire::Pair;
+use crate::batteries::wire::{MAX_VALUE, Pair};
 
 /// The shortest text whose encoding has a header of several bytes. Keys of other types are sorted
 /// between the shorter texts and these.
 const FIRST_LONG_TEXT: u32 = 32;
 
-/// An iterator over the text of each key, and its entry. Keys of other types are skipped.
+/// The text of a key, and the key and the value as they are stored.
+type Entry<'a> = (&'a [u8], &'a Pair);
+
+/// An iterator over the entries with text keys. Keys of other types are skipped.
 pub struct Scan<'a> {
-    runs: Vec<Box<dyn Iterator<Item = (&'a [u8], &'a Pair)> + 'a>>,
+    runs: Vec<Box<dyn Iterator<Item = Entry<'a>> + 'a>>,
     /// The next entry of each run that has one, with the index of that run.
     heads: BinaryHeap<Reverse<(&'a [u8], usize, &'a Pair)>>,
 }
@@ -54,7 +57,7 @@ impl<'a> Scan<'a> {
 }
 
 impl<'a> Iterator for Scan<'a> {
-    type Item = (&'a [u8], &'a Pair);
+    type Item = Entry<'a>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let Reverse((text, run, pair)) = self.heads.pop()?;
@@ -71,7 +74,7 @@ fn next_length(pairs: &Blocks<Pair>, shortest: u32) -> Option<u32> {
         Err(_) if shortest < FIRST_LONG_TEXT => next_length(pairs, FIRST_LONG_TEXT),
         Err(_) => None,
     }
-    .filter(|length| *length as usize <= crate::batteries::MAX_VALUE)
+    .filter(|length| *length as usize <= MAX_VALUE)
 }
 
 fn header(length: u32) -> Vec<u8> {
