@@ -353,7 +353,7 @@ def test_check_deploy_reads_dictionaries_and_queues(site: Site, place: str) -> N
     changing("dataclass", mail="", name="")
     check_deploy(Store, site.options(0)["data"])
     changing("dataclass", email="")
-    with pytest.raises(AssertionError, match='"users": .* has no field mail'):
+    with pytest.raises(AssertionError, match="'users': .* has no field mail"):
         check_deploy(Store, site.options(0)["data"])
 
 
