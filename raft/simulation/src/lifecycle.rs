@@ -340,8 +340,10 @@ impl<W: Workload> World<W> {
 /// The answer of another cluster that is as misleading as can be: it has the same names and ids, a
 /// later term, and no problem.
 fn foreign(report: Report) -> HostAnswer {
+    let cluster = ClusterId(!report.cluster.0);
     HostAnswer::Report(Report {
-        cluster: ClusterId(!report.cluster.0),
+        cluster,
+        lineage: succession::Lineage::first(cluster),
         term: Term(report.term.0 + 100),
         is_recovering: false,
         healthy: report.voters.clone(),

@@ -113,7 +113,9 @@ impl<W: Workload> World<W> {
         let (mut status, check) = (server.status(), server.self_check());
         status.survives = Situation::of(&status, server.evidence()).map(|it| it.verdict().survives);
         let named = cluster_status(&status, names);
-        let json = report::write(named, (&status, &check), Default::default(), 0);
+        let lineage = succession::Lineage::first(names.cluster);
+        let takeover = (Default::default(), lineage, Default::default());
+        let json = report::write(named, (&status, &check), takeover, 0);
         Some(report::read(json.as_bytes()).expect("a node reads the replies of others"))
     }
 
