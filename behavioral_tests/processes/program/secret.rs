@@ -239,7 +239,7 @@ fn a_member_without_the_secret_or_tls_of_the_others_is_reported() {
     cluster.kill(2);
     cluster.set(2, "RAFT_TLS_CLIENTS", "off");
     cluster.start(2);
-    await_some("a report", || outcome(&mut status).1.contains("tls.clients").then_some(()));
+    await_some("a report", || outcome(&mut status).1.contains("require tls.clients").then_some(()));
 }
 
 #[test]
