@@ -325,8 +325,8 @@ impl LocalSnapshots {
     }
 
     /// Starts a snapshot if one is due, and returns the background task that writes it. One is due
-    /// if enough log bytes or apply time have accumulated, if it was requested, or if the last one
-    /// failed or is damaged.
+    /// if enough log bytes or apply time have accumulated, if it was requested, if the last one
+    /// failed or is damaged, or at a check of an application's state.
     pub fn take_if_due(
         &mut self,
         (now, wall): (Time, WallTime),
@@ -355,6 +355,8 @@ impl LocalSnapshots {
         };
         let is_due = ((grown >= due_after || self.index_due_in_turn > newest.index) && has_turn())
             || self.requested_index > newest.index
+            || (applier.deployment.last_change > newest.index
+                && applier.deployment.follows_check_at(applier.applied()))
             || is_damaged
             || self.machine_failure.is_some()
             || self.is_log_over_twice_budget(applier.bytes_since_snapshot());

@@ -159,7 +159,8 @@ impl<A> Handle<A> {
     /// backup includes every command that any node had acknowledged before the call. The file
     /// appears only once it is complete, its checksums are verified, and it is synced to disk.
     ///
-    /// Unlike `raft backup`, this does not compare the state with that of the other nodes.
+    /// A follower first compares a state in memory with the leader's. Unlike `raft backup`, this does
+    /// not record in the file that other nodes have confirmed it.
     ///
     /// # Errors
     /// Fails if the file exists or cannot be written, there is no leader, or the snapshot fails.

@@ -1,4 +1,4 @@
-//! A leader's checks. A check is a digest and a snapshot of the state after one entry, with which all
+//! A check is a digest and a snapshot of the state after one entry, with which all
 //! nodes compare their own. The leader makes one when a follower asks, before a planned change of
 //! leader, at a clean stop, and soon after any write.
 //!
@@ -6,8 +6,8 @@
 //!  hashing ─▶ comparing ─▶ storing ─▶ finished
 //! ```
 //!
-//! The snapshot is written only after the comparison, since the leader's memory may be what is wrong,
-//! and its old files are then the remedy.
+//! Each node writes its snapshot only after the comparison. A follower's program may be faulty, and
+//! the leader's memory may be corrupt, in which case its old files are the remedy.
 
 use std::collections::BTreeMap;
 
@@ -53,10 +53,12 @@ enum Stage {
     Finished,
 }
 
-/// What a leader knows about the checks of its term.
+/// What a leader knows about the checks of its term, and a follower about its own part in one.
 #[derive(Default)]
 pub(super) struct Checks {
     latest: Option<Check>,
+    /// The task that writes a follower's snapshot of this entry, until the comparison has ended.
+    followed: Option<(LogIndex, BackgroundTask)>,
     /// The last entry after which each follower has had this leader's state.
     confirmed: BTreeMap<NodeId, LogIndex>,
     /// When the first write after the latest check was applied.
@@ -135,23 +137,29 @@ impl Deploys {
         let (leads, applied) = (makes_checks(view, applier), applier.applied());
         let has_drained = applier.deployment.is_handing_over && has_drained(view, applier);
         let last_change = applier.deployment.last_change;
+        let is_unchecked = applier.deployment.is_check_outdated();
         let Some(verifier) = applier.deployment.verifier_mut() else { return };
+        let goes_on = verifier.is_in_check() && !self.is_saving();
+        let followed =
+            self.checks.followed.take_if(|(index, _)| verifier.agreed_at() >= *index || !goes_on);
+        match followed.or_else(|| if leads { None } else { self.checks.abandon() }) {
+            Some((index, task)) if verifier.agreed_at() >= index => outbox.tasks.push(task),
+            Some(_) => snapshots.local.cancel(),
+            None => {}
+        }
         if !leads {
-            match self.checks.abandon() {
-                Some((index, task)) if verifier.agreed_at() >= index => outbox.tasks.push(task),
-                Some(_) => snapshots.local.cancel(),
-                None => {}
-            }
-            // After a crash, the next program is to begin at the state that was compared.
-            let compared = verifier.agreed_at().min(verifier.records.last_check());
             if view.other_leader().is_some() && snapshots.on_disk_machine_exports.is_none() {
+                // This node may have been busy with another snapshot when the check began.
+                let compared = verifier.agreed_at().min(verifier.records.last_check());
                 snapshots.local.request_in_turn(compared.min(last_change));
+                let is_waiting =
+                    snapshots.local.is_requested() && !snapshots.local.is_in_progress();
+                verifier.wants_check |= is_waiting && !verifier.may_store();
             }
             return;
         }
         self.advance_latest_check(view, verifier, snapshots, outbox);
         let checks = &mut self.checks;
-        let is_unchecked = last_change > verifier.records.last_check();
         checks.unchecked_since = is_unchecked.then(|| checks.unchecked_since.unwrap_or(view.now));
         let delay = Some(view.settings.verify_every).filter(|it| it.0 > 0 && *it < CHECK_DELAY);
         let due = checks.unchecked_since.map(|since| since + delay.unwrap_or(CHECK_DELAY));
@@ -223,7 +231,14 @@ impl Deploys {
         check.stage = Stage::Finished;
     }
 
-    /// Takes over the task of a `snapshot` that has just been taken if that begins a check, and
+    /// Drops a follower's snapshot that waits for its comparison, before the state is replaced.
+    pub fn drop_held_snapshot<M: StateMachine>(&mut self, snapshots: &mut SnapshotState<M>) {
+        if self.checks.followed.take().is_some() {
+            snapshots.local.cancel();
+        }
+    }
+
+    /// Takes over the task of a `snapshot` that has just been taken if that is part of a check, and
     /// otherwise returns it. A check that is wanted does without a snapshot if none can be taken.
     pub fn begin_check<M: StateMachine>(
         &mut self,
@@ -232,6 +247,10 @@ impl Deploys {
         snapshots: &SnapshotState<M>,
         snapshot: Option<BackgroundTask>,
     ) -> Option<BackgroundTask> {
+        if snapshot.is_some() && applier.deployment.follows_check_at(applier.applied()) {
+            self.checks.followed = snapshot.map(|task| (applier.applied(), task));
+            return None;
+        }
         if !makes_checks(view, applier) {
             return snapshot;
         }

@@ -149,6 +149,10 @@ impl DataChecks {
         applier: &Applier<M>,
         snapshots: &mut SnapshotState<M>,
     ) {
+        // An application's follower may be taking a backup, and stores only a state that was checked.
+        if has_taken_deep_check && applier.deployment.is_check_outdated() {
+            snapshots.request(view, applier.applied());
+        }
         if !matches!(self.checked_snapshot, CheckedSnapshot::Waiting { .. }) {
             return;
         }

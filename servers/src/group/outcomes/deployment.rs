@@ -100,7 +100,12 @@ impl Deployment {
         !self.is_pristine && self.formed_at != Some(self.last_change)
     }
 
-    /// Returns whether the state may be stored, or be given to others.
+    /// Returns whether the state may be copied to a backup.
+    pub fn may_store(&self) -> bool {
+        self.verifier().is_none_or(Verifier::may_store)
+    }
+
+    /// Returns whether the state may be served, or be given to others.
     pub fn is_trusted(&self) -> bool {
         self.verifier().is_none_or(Verifier::is_trusted)
     }
@@ -158,9 +163,11 @@ impl Deployment {
     }
 
     /// Returns whether the program may go on with the entry after `applied`, which it may have begun.
+    /// A follower ends its turn at a check, and then takes the snapshot.
     #[inline]
     pub fn may_apply_after(&self, applied: LogIndex, level: Level, has_begun: bool) -> bool {
         self.failure.is_none()
+            && !(self.costly_digest.is_some() && self.follows_check_at(applied))
             && (has_begun
                 || self.active_verifier(level).is_none_or(|it| it.may_apply_after(applied)))
     }
@@ -262,7 +269,12 @@ impl Deployment {
         }
     }
 
-    /// Returns whether the state may be stored. Each snapshot of a leader begins a check.
+    /// Returns whether this follower has begun a check after `applied`, and may take its snapshot.
+    pub fn follows_check_at(&self, applied: LogIndex) -> bool {
+        self.verifier().is_some_and(|it| it.follows_check_at(applied))
+    }
+
+    /// Returns whether a snapshot may be taken. Each snapshot of a leader begins a check.
     pub fn check_before_snapshot(
         &mut self,
         machine: &mut impl StateMachine,
@@ -274,7 +286,13 @@ impl Deployment {
         if may_store && verifier.makes_checks() {
             self.take_digest(machine, applied, DigestKind::Check);
         }
-        may_store
+        may_store || self.follows_check_at(applied)
+    }
+
+    /// Returns whether this node leads, and has changed the state since its last check.
+    pub fn is_check_outdated(&self) -> bool {
+        self.verifier()
+            .is_some_and(|it| it.makes_checks() && self.last_change > it.records.last_check())
     }
 
     /// Takes a digest of the state after `index`. Only a cheap one is computed at once.

@@ -296,10 +296,13 @@ impl Verifier {
         self.difference.is_none() && self.unconfirmed.is_none()
     }
 
-    /// Returns whether the state may be stored. A snapshot must not make a node forget a check that
-    /// it may yet fail.
+    /// Returns whether the state may be stored, since it is a deciding leader's, or was compared with
+    /// one. Whoever loads a snapshot cannot tell what a faulty program has changed in it.
     pub fn may_store(&self) -> bool {
-        self.is_trusted() && self.doubt.is_none() && !self.is_in_check()
+        self.is_trusted()
+            && self.first_unchecked.is_none()
+            && self.doubt.is_none()
+            && !self.is_in_check()
     }
 
     /// Returns whether the entry after `applied` may be applied, once it is committed.

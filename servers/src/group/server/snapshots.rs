@@ -81,7 +81,7 @@ impl<M: StateMachine> Server<M> {
     pub(crate) fn state_copies(&mut self) -> Option<(SnapshotMeta, [Box<dyn Chunks>; 2])> {
         let meta = meta_at_applied_index(self.raft.replica.log(), &self.applier);
         let meta =
-            meta.filter(|_| !self.replica().is_witness() && self.applier.deployment.is_trusted())?;
+            meta.filter(|_| !self.replica().is_witness() && self.applier.deployment.may_store())?;
         Some((meta, [self.applier.export(), self.applier.export()]))
     }
 
@@ -241,6 +241,7 @@ impl<M: StateMachine> Server<M> {
         let (restored, whole) = self.snapshots.receiving.install(meta);
         self.checks.digests.on_installed();
         let is_first_state = self.snapshot().is_none() && !self.checks.own().has_caught_up();
+        self.deploys.drop_held_snapshot(&mut self.snapshots);
         self.deploys.note_repair(&self.applier, is_first_state, self.now);
         for id in self.applier.install(restored, meta) {
             self.time_out(id);

@@ -119,6 +119,34 @@ fn a_stopping_follower_stores_no_state_of_its_own() {
 }
 
 #[test]
+fn a_follower_takes_no_snapshot_of_a_state_that_differs() {
+    for mut deploy in deploys(false) {
+        deploy.replace(2, 1);
+        deploy.write_and_wait(1);
+        let index = deploy.cluster.server_mut(2).request_snapshot().unwrap();
+        deploy.run_for(2_000);
+        assert!(deploy.cluster.server(2).snapshot().unwrap().position.index >= index);
+        deploy.cluster.isolate(2);
+        deploy.start(2, 0);
+        assert_eq!(deploy.fees(2), [OLD_FEE; 2], "{:#?}", deploy.history);
+    }
+}
+
+#[test]
+fn a_follower_takes_the_snapshot_of_a_check_while_writes_go_on() {
+    for mut deploy in deploys(false) {
+        let index = deploy.cluster.server_mut(2).request_snapshot().unwrap();
+        deploy.cluster.perform_tasks(false);
+        (0..3).for_each(|_| deploy.write_and_wait(1));
+        deploy.cluster.perform_tasks(true);
+        (0..3).for_each(|_| deploy.write_and_wait(1));
+        let [leader, follower] = [1, 2].map(|id| deploy.cluster.server(id).snapshot().unwrap());
+        assert!(follower.position.index >= index);
+        assert_eq!(follower.position, leader.position);
+    }
+}
+
+#[test]
 fn a_crash_changes_no_write_that_is_older_than_a_minute() {
     for mut deploy in deploys(false) {
         deploy.run_for(60_000);

@@ -66,8 +66,13 @@ impl Verifier {
     }
 
     /// Returns whether a digest or a snapshot is under way with which a check goes on.
-    pub(super) fn is_in_check(&self) -> bool {
+    pub fn is_in_check(&self) -> bool {
         self.computing.is_some() || self.awaited_check.is_some() || self.compares_with_snapshot()
+    }
+
+    /// Returns whether this follower is hashing the state after `applied` for a check.
+    pub fn follows_check_at(&self, applied: LogIndex) -> bool {
+        self.part == VerifierRole::Follows && self.computing == Some(applied)
     }
 
     fn compares_with_snapshot(&self) -> bool {
