@@ -31,7 +31,7 @@ pub struct Backup {
     pub source: String,
     pub contents: Contents,
     pub cluster: String,
-    /// The name of each member, and whether it voted.
+    /// The name of each member and of each host of a lost site, and whether it voted.
     pub roles: Vec<(String, bool)>,
     pub password: Option<String>,
 }
@@ -96,12 +96,13 @@ impl Deployment<'_> {
 
     /// Describes a source with the present roles and credentials.
     pub(super) fn describe(&self, source: String, contents: Contents) -> Backup {
-        let role = |host| (self.name(host), self[host].votes());
+        let members = self.members().into_iter().map(|host| (self.name(host), self[host].votes()));
+        let lost = self.lost_hosts().into_iter().map(|host| (self.name(host), false));
         Backup {
             source,
             contents,
             cluster: self.cluster.clone(),
-            roles: self.members().into_iter().map(role).collect(),
+            roles: members.chain(lost).collect(),
             password: self.credentials.password.clone(),
         }
     }

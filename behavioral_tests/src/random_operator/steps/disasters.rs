@@ -87,7 +87,8 @@ impl Deployment<'_> {
         let (mut line, mut protected) = (line.to_owned(), Vec::new());
         let outcome = loop {
             let outcome = self.repeat_while(host, &line, |this, outcome| {
-                outcome.is_temporary()
+                // A leader needs an election timeout to notice that it has lost its majority.
+                (outcome.is_temporary() || outcome.text.contains("leads a majority"))
                     && this.removed_host_in(outcome, host).is_none()
                     && this.node_without_login_in(outcome).is_none()
             })?;
