@@ -4,7 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 
 use config::tls::{Mode, Tls};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256,
+};
 use tempfile::TempDir;
 
 use crate::ANY_NODE;
@@ -29,7 +31,7 @@ impl CertificateAuthority {
         own.not_after = rcgen::date_time_ymd(year, 1, 1);
         own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         own.distinguished_name.push(DnType::CommonName, directory.path().to_string_lossy());
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key");
         let certificate = own.self_signed(&key).expect("signed");
         let authority = CertificateAuthority { directory, issuer: Issuer::new(own, key) };
         fs::write(authority.file(), certificate.pem()).expect("written");
@@ -51,7 +53,7 @@ impl CertificateAuthority {
         let names = Vec::from_iter(names.iter().map(ToString::to_string));
         let mut content = CertificateParams::new(names).expect("valid names");
         content.not_after = rcgen::date_time_ymd(year, 1, 1);
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key");
         let certificate = content.signed_by(&key, &self.issuer).expect("signed");
         let file = tempfile::NamedTempFile::new_in(&self.directory).expect("a file");
         fs::write(&file, certificate.pem() + &key.serialize_pem()).expect("written");
