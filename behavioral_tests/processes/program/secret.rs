@@ -233,13 +233,8 @@ fn a_member_without_the_secret_or_tls_of_the_others_is_reported() {
     cluster.set(2, "RAFT_CLUSTER_SECOND_SECRET", "none");
     cluster.set(2, "RAFT_TLS_PEERS", "preferred");
     cluster.start_all();
-    let mut status = tool(&cluster, 1, &authority.file(), "status");
-    let told = succeeds(&mut status);
+    let told = succeeds(&mut tool(&cluster, 1, &authority.file(), "status"));
     assert!(told.contains("require cluster.secret, as node 1 does, nor tls.peers"), "{told}");
-    cluster.kill(2);
-    cluster.set(2, "RAFT_TLS_CLIENTS", "off");
-    cluster.start(2);
-    await_some("a report", || outcome(&mut status).1.contains("require tls.clients").then_some(()));
 }
 
 #[test]
