@@ -1,6 +1,6 @@
-"""Compares the throughput of `raft proxy` with that of HAProxy, and measures its pauses and its memory.
+"""Compares the throughput of `raft proxy` with that of HAProxy, and measures its CPU time, pauses and memory.
 
-Writes a section of docs/internals/benchmarks.md. Needs haproxy, redis-benchmark, redis-cli, iproute2, and the right to make user namespaces.
+Writes a section of docs/internals/benchmarks.md. Needs haproxy, redis-server, redis-benchmark, redis-cli, iproute2, and the right to make user namespaces.
 """
 
 import argparse
@@ -28,8 +28,7 @@ LOADS = [
     ("SET", 50, 16, 300_000),
     ("GET and SET in turn", 1, 0, 300_000),
 ]
-# Each takes two descriptors in the proxy.
-IDLE_CONNECTIONS = min(10_000, resource.getrlimit(resource.RLIMIT_NOFILE)[1] // 2 - 100)
+IDLE_CONNECTIONS = 10_000
 
 
 def rate(server: Server, command: str, clients: int, depth: int, count: int) -> float:
@@ -71,6 +70,34 @@ def throughput(raft: str, rounds: int) -> str:
             name = f"{load[0]} {load[1]} × {load[2]}" if load[2] else f"{load[0]}, as one pipeline"
             ratio = f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}–{ratios[-1]:.2f})"
             rows.append(f"| {name} | {theirs:,.0f} | {ours:,.0f} | {ratio} |")
+            print(rows[-1], flush=True)
+        return "\n".join(rows)
+
+
+def cpu_micros(entry: Server, measured: list[Server], command: str) -> list[float]:
+    """Returns the CPU time that each server takes for a request from one of 50 clients of `entry`."""
+    count, before = 60_000, [server.cpu() for server in measured]
+    rate(entry, command, 50, 1, count)
+    return [1e6 * (server.cpu() - used) / count for server, used in zip(measured, before)]
+
+
+def cpu_time(raft: str, rounds: int) -> str:
+    with Launcher(raft) as launcher:
+        cluster, redis = launcher.cluster(), launcher.durable_redis()
+        leader, proxy = cluster.start(), launcher.proxy(cluster)
+        until(lambda: proxy.node_in_use() is leader)
+        rows = [
+            "| CPU time of a request | Redis | leader, direct | leader, through the proxy | the proxy |",
+            "| -- | -: | -: | -: | -: |",
+        ]
+        for command in "GET", "SET":
+            runs = [(redis, [redis]), (leader, [leader]), (proxy.server, [leader, proxy.server])]
+            times = [[it for run in runs for it in cpu_micros(*run, command)] for _ in range(rounds)]
+            cells = [f"{statistics.median(each[0] for each in times):.1f} µs"]
+            for column in 1, 2, 3:
+                ratio = statistics.median(each[column] / each[0] for each in times)
+                cells.append(f"{ratio:.2f} × that")
+            rows.append(f"| {command} 50 × 1 | {' | '.join(cells)} |")
             print(rows[-1], flush=True)
         return "\n".join(rows)
 
@@ -162,6 +189,6 @@ def main() -> None:
     options = parser.parse_args()
     enter_namespaces("--map-root-user")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    text = f"{throughput(options.raft, options.rounds)}\n\n{moves(options.raft, options.rounds)}"
+    text = "\n\n".join(it(options.raft, options.rounds) for it in (throughput, cpu_time, moves))
     print(text)
-    sections.write("internals/benchmarks.md", "proxy", text, {"Raft": options.raft})
+    sections.write("internals/benchmarks.md", "proxy", text, {"Raft": options.raft, "Redis": "redis-server"})

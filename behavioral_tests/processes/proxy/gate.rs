@@ -90,7 +90,7 @@ impl Drop for Gate {
 fn relay(mut proxy: TcpStream, node: &str, shared: Arc<Shared>) -> std::io::Result<()> {
     let mut head = [0; GREETING.len() + 1];
     proxy.read_exact(&mut head)?;
-    let is_stay = head[GREETING.len()] == Kind::Open as u8;
+    let is_stay = head[GREETING.len()] == Kind::Link as u8;
     let mut node = TcpStream::connect(node)?;
     node.write_all(&head)?;
     let mut state = shared.0.lock().unwrap();

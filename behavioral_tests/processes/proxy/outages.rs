@@ -162,3 +162,17 @@ fn a_proxy_limits_its_clients_and_stops_although_one_is_blocked() {
     drop((waiting, worker));
     assert_eq!(proxy.process.exit_code(), Some(0));
 }
+
+#[test]
+fn the_clients_of_a_proxy_share_a_socket_but_can_be_killed_one_by_one() {
+    let cluster = Cluster::start_new(1, &PATIENT);
+    let proxy = Proxy::launch(raft().args(["proxy", "--at", &cluster.address(1)]));
+    let [mut killed, mut other] = [(); 2].map(|()| proxy.connect());
+    let field = |info: &str, name: &str| {
+        info.split(' ').find_map(|it| it.strip_prefix(name)).unwrap().to_owned()
+    };
+    let [first, second] = [&mut killed, &mut other].map(|talk| talk.ask("client info"));
+    assert_eq!(field(&first, "fd="), field(&second, "fd="));
+    assert_eq!(other.ask(&format!("client kill addr {}", field(&first, "addr="))), ":1");
+    assert_eq!((killed.reply(), other.ask("ping")), ("closed".into(), "+PONG".into()));
+}

@@ -1,4 +1,4 @@
-//! The sockets of one client's connection, and the timers that decide when to stop waiting for a node.
+//! The socket of one client, its channel to a node, and the timers that decide when to stop waiting for a node.
 
 use std::future::poll_fn;
 use std::io;
@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use redis_server::proxy_protocol::End;
-use servers::net::socket::Socket;
+use redis_server::proxy_protocol::link::Channel;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -30,8 +30,8 @@ const MAX_READ_AHEAD_BYTES: usize = 16 << 20;
 
 enum Upstream {
     Absent,
-    Dialing(Pin<Box<dyn Future<Output = io::Result<Socket>>>>),
-    Open { socket: Socket, has_spoken: bool },
+    Dialing(Pin<Box<dyn Future<Output = io::Result<Channel>>>>),
+    Open { channel: Channel, has_spoken: bool },
 }
 
 enum Event {
@@ -39,9 +39,9 @@ enum Event {
     NewNeeds,
     RouteChanged,
     TimerFired,
-    Dialed(Socket),
+    Dialed(Channel),
     Ended(End),
-    /// The node has refused the socket itself, with this error.
+    /// The node has refused the channel or its socket, with this error.
     Rejected(String),
 }
 
@@ -93,12 +93,11 @@ impl Connection {
             shared.free_lanes.borrow_mut().pop().unwrap_or_else(|| Lane::new(rand::random()));
         shared.connections.update(|count| count + 1);
         shared.counters.borrow_mut().accepted += 1;
-        let number = shared.counters.borrow().accepted as u32;
         let cluster_generation = shared.route.borrow().cluster_generation;
         Ok(Connection {
             shared,
             client,
-            relay: Relay::new(number, address, lane),
+            relay: Relay::new(address, lane),
             upstream: Upstream::Absent,
             dialed: None,
             cluster_generation,
@@ -172,12 +171,13 @@ impl Connection {
             (Ok(target), _) => {
                 let (shared, target) = (Rc::clone(&self.shared), target.clone());
                 let is_retry = self.dialed.is_some() && !has_moved;
-                self.dialed = Some((route.generation, Instant::now()));
+                let generation = route.generation;
+                self.dialed = Some((generation, Instant::now()));
                 self.upstream = Upstream::Dialing(Box::pin(async move {
                     if is_retry {
                         sleep(REDIAL_DELAY).await;
                     }
-                    shared.dial(&target).await
+                    shared.open_channel(generation, &target).await
                 }));
             }
             (Err(_), Some(denial)) if self.dialed.is_none() => {
@@ -194,11 +194,11 @@ impl Connection {
         let now = Instant::now();
         match event {
             Event::NewNeeds | Event::RouteChanged => true,
-            Event::Dialed(socket) => {
+            Event::Dialed(channel) => {
                 let waited = self.wait.since.map_or(Duration::ZERO, |since| now - since);
                 self.shared.counters.borrow_mut().resumed += u64::from(self.wait.since.is_some());
                 self.relay.begin_stay(self.shared.stamp.get(), waited);
-                self.upstream = Upstream::Open { socket, has_spoken: false };
+                self.upstream = Upstream::Open { channel, has_spoken: false };
                 true
             }
             Event::Ended(End::Finished) => false,
@@ -260,7 +260,7 @@ impl Connection {
         true
     }
 
-    /// Closes the socket to the node. Returns whether the connection can continue at another.
+    /// Closes the channel to the node. Returns whether the connection can continue at another.
     fn leave_node(&mut self, route: &Route) -> bool {
         // A request that a node has worked on for long, such as a blocking one, starts afresh.
         if self.relay.is_established()
@@ -342,19 +342,18 @@ impl Connection {
     }
 
     fn write_node(&mut self, cx: &mut Context) -> bool {
-        let Upstream::Open { socket, .. } = &mut self.upstream else { return false };
+        let Upstream::Open { channel, .. } = &mut self.upstream else { return false };
         if self.relay.to_node.is_empty() || self.wait.since.is_none() {
             self.relay.frame_input(self.shared.stamp.get());
         }
         if self.relay.to_node.is_empty() {
-            _ = Pin::new(socket).poll_flush(cx);
             return false;
         }
         if self.relay.is_waiting() {
             self.wait.since.get_or_insert_with(Instant::now);
         }
         // After an error, the frames that have already arrived still count. Reading finds the end.
-        let Poll::Ready(Ok(count)) = Pin::new(socket).poll_write(cx, &self.relay.to_node) else {
+        let Poll::Ready(Ok(count)) = Pin::new(channel).poll_write(cx, &self.relay.to_node) else {
             return false;
         };
         self.relay.consume_frames(count);
@@ -363,20 +362,20 @@ impl Connection {
 
     fn read_node(&mut self, cx: &mut Context, read_limit: usize) -> Result<bool, Event> {
         let lost = Event::Ended(End::Interrupted);
-        let (socket, has_spoken) = match &mut self.upstream {
+        let (channel, has_spoken) = match &mut self.upstream {
             Upstream::Absent => return Ok(false),
             Upstream::Dialing(dialing) => {
                 let Poll::Ready(dialed) = dialing.as_mut().poll(cx) else { return Ok(false) };
                 return Err(dialed.map_or(lost, Event::Dialed));
             }
-            Upstream::Open { socket, has_spoken } => (socket, has_spoken),
+            Upstream::Open { channel, has_spoken } => (channel, has_spoken),
         };
         let buffer = &mut **self.shared.read_buffer.borrow_mut();
         let size = buffer.len().min(read_limit);
         let mut buffer = ReadBuf::new(&mut buffer[..size]);
         // A client that reads slowly must not make its node look unavailable.
         let is_full = self.relay.output().len() >= size && self.relay.is_established();
-        if is_full || Pin::new(socket).poll_read(cx, &mut buffer).is_pending() {
+        if is_full || Pin::new(channel).poll_read(cx, &mut buffer).is_pending() {
             return Ok(false);
         }
         let (answered, is_first) = (self.relay.answered(), !std::mem::replace(has_spoken, true));

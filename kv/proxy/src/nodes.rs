@@ -7,10 +7,10 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use redis_server::proxy_protocol::{self, GREETING, HEADER_BYTES, Header, Kind, Pulse};
+use redis_server::proxy_protocol::{self, HEADER_BYTES, Header, Kind, Pulse};
 use servers::net::dns;
 use servers::net::socket::Socket;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -129,12 +129,7 @@ impl Nodes {
     }
 
     async fn read_pulses(self: &Rc<Self>, name: &Rc<str>) -> io::Result<std::convert::Infallible> {
-        let (mut socket, target) = self.connect(name).await?;
-        let mut hello = GREETING.to_vec();
-        Header { kind: Kind::Watch, connection: 0, length: 0, offset: 0, number: 0 }
-            .encode(&mut hello);
-        socket.write_all(&hello).await?;
-        socket.flush().await?;
+        let (socket, target) = self.connect(name).await?;
         let (mut socket, mut is_first) = (BufReader::new(socket), true);
         loop {
             let mut next = pin!(read_pulse(&mut socket));
@@ -153,7 +148,7 @@ impl Nodes {
         let mut result = Err(dns::timeout_error());
         for address in dns::resolve_async(name).await.map_err(io::Error::other)?? {
             let target = Target { name: Rc::clone(name), address };
-            let dialed = timeout(CONNECT_TIMEOUT, self.shared.dial(&target)).await;
+            let dialed = timeout(CONNECT_TIMEOUT, self.shared.dial(&target, Kind::Watch)).await;
             result = dialed.unwrap_or_else(|late| Err(late.into())).map(|socket| (socket, target));
             if result.is_ok() {
                 break;

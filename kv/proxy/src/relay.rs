@@ -10,9 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use redis_server::proxy_protocol::{
-    self, Decoder, End, GREETING, Header, Kind, Open, Piece, Setup,
-};
+use redis_server::proxy_protocol::{self, Decoder, End, Header, Kind, Open, Piece, Setup};
 
 use self::queue::Queue;
 pub use self::unanswered::{Cause, MAX_ERROR_BYTES};
@@ -43,7 +41,6 @@ impl Lane {
 
 /// The state of a client's connection.
 pub struct Relay {
-    number: u32,
     client: SocketAddr,
     lane: Lane,
     /// The last bytes from the client.
@@ -91,9 +88,8 @@ struct Stay {
 
 impl Relay {
     /// Creates the state of a new connection.
-    pub fn new(number: u32, client: SocketAddr, lane: Lane) -> Relay {
+    pub fn new(client: SocketAddr, lane: Lane) -> Relay {
         Relay {
-            number,
             client,
             lane,
             input: Queue::default(),
@@ -201,7 +197,7 @@ impl Relay {
         self.input.consume(count as usize);
     }
 
-    /// Begins a stay on a new socket. `stamp` is that of the pulses, and the first unanswered request
+    /// Begins a stay on a new channel. `stamp` is that of the pulses, and the first unanswered request
     /// has `waited` at earlier nodes.
     pub fn begin_stay(&mut self, stamp: u64, waited: Duration) {
         self.lane.epoch += 1;
@@ -220,8 +216,7 @@ impl Relay {
             doubt: self.may_have_had_effect().then_some(self.doubt_stamp),
             waited,
         };
-        self.to_node = GREETING.into();
-        proxy_protocol::put_message(Kind::Open, self.number, &open, &mut self.to_node);
+        proxy_protocol::put_message(Kind::Open, &open, &mut self.to_node);
         if !commands.is_empty() {
             self.input_header(Kind::Input, commands.len(), stamp).encode(&mut self.to_node);
             self.to_node.extend_from_slice(&commands);
@@ -241,8 +236,7 @@ impl Relay {
     }
 
     fn input_header(&self, kind: Kind, length: usize, stamp: u64) -> Header {
-        let (connection, offset, number) = (self.number, self.answered, self.stamp(stamp));
-        Header { kind, connection, length, offset, number }
+        Header { offset: self.answered, number: self.stamp(stamp), ..Header::new(kind, length) }
     }
 
     /// Adds the next frame of input to [`to_node`](Relay::to_node), if there is one to send.
@@ -285,9 +279,6 @@ impl Relay {
             && let Some(piece) = stay.decoder.next(&mut bytes)?
         {
             match piece.header.kind {
-                _ if piece.header.connection != self.number => {
-                    return Err(proxy_protocol::violation());
-                }
                 Kind::Replies | Kind::PinnedReplies => self.on_replies(piece, stamp)?,
                 _ if !piece.is_last => stay.message.extend_from_slice(piece.bytes),
                 kind => {

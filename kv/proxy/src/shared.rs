@@ -6,10 +6,14 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use redis_server::proxy_protocol::link::{Channel, Link};
+use redis_server::proxy_protocol::{self, Kind};
 use servers::net::socket::Socket;
 use tls::Connector;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
+use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use crate::relay::{Lane, MAX_HELD_BYTES};
@@ -19,6 +23,9 @@ use crate::relay::{Lane, MAX_HELD_BYTES};
 const MEMORY_BUDGET_BYTES: usize = 256 << 20;
 /// Maximum number of bytes of one read. All connections share one buffer of this size.
 const READ_BUFFER_BYTES: usize = 64 << 10;
+/// Time after which a socket fails if its node acknowledges nothing. Pulses come on another one, and
+/// so do not show that a firewall has forgotten the link.
+const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which the files for TLS are read again.
 const TLS_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -70,6 +77,8 @@ pub struct Shared {
     pub counters: RefCell<Counters>,
     pub read_buffer: RefCell<Box<[u8]>>,
     connector: RefCell<Connector>,
+    /// The newest link, and the generation of its route.
+    link: Mutex<Option<(u64, Link)>>,
 }
 
 impl Shared {
@@ -93,6 +102,7 @@ impl Shared {
             counters: RefCell::default(),
             read_buffer: RefCell::new(vec![0; READ_BUFFER_BYTES].into()),
             connector: RefCell::new(connector.unwrap_or_default()),
+            link: Mutex::default(),
         }
     }
 
@@ -107,11 +117,28 @@ impl Shared {
     }
 
     /// Connects to a node, over TLS if the proxy has an authority.
-    pub async fn dial(&self, target: &Target) -> io::Result<Socket> {
+    pub async fn dial(&self, target: &Target, purpose: Kind) -> io::Result<Socket> {
         let stream = TcpStream::connect(target.address).await?;
         stream.set_nodelay(true)?;
+        servers::os::limit_unacknowledged(&stream, UNACKNOWLEDGED_TIMEOUT)?;
         let connector = self.connector.borrow().clone();
-        connector.connect_as_client(&target.name, stream).await
+        let mut socket = connector.connect_as_client(&target.name, stream).await?;
+        socket.write_all(&proxy_protocol::greeting(purpose)).await?;
+        socket.flush().await?;
+        Ok(socket)
+    }
+
+    /// Opens a channel to the node of a route, on a new link unless the route has one.
+    pub async fn open_channel(&self, generation: u64, target: &Target) -> io::Result<Channel> {
+        let mut newest = self.link.lock().await;
+        let link = newest.as_ref().filter(|(of_link, _)| *of_link == generation);
+        if let Some(channel) = link.and_then(|(_, link)| link.open()) {
+            return Ok(channel);
+        }
+        let (link, frames) = Link::new(self.dial(target, Kind::Link).await?, |_, _| {});
+        spawn_local(frames);
+        let (_, link) = newest.insert((generation, link));
+        link.open().ok_or(io::ErrorKind::ConnectionAborted.into())
     }
 
     /// Reads the files for TLS again and again. Never returns.

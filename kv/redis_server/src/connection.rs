@@ -34,6 +34,7 @@ mod script_traces;
 mod size_limit;
 mod slow_commands;
 mod store_request;
+mod stream;
 mod submission;
 mod timing;
 mod tracking;
@@ -49,7 +50,6 @@ use std::task::Poll;
 
 use servers::group::api::Outcome;
 use servers::machine::MAX_PREFETCH;
-use servers::net::socket::Socket;
 use store::reply;
 
 use crate::backend::Backend;
@@ -69,6 +69,7 @@ use pipeline::Pipeline;
 use proxied::Stay;
 use resends::Resends;
 use size_limit::SizeLimit;
+pub use stream::Stream;
 use submission::Submission;
 use timing::Timing;
 
@@ -82,7 +83,7 @@ const MAX_READ_AHEAD_WHILE_STALLED: usize = 16 << 20;
 /// One client's connection. Each part owns its state, and [`Connection::serve`] takes a batch
 /// through them.
 pub struct Connection<B> {
-    stream: Socket,
+    stream: Stream,
     /// The connection's slot among `max_clients` or in the reserve. Also gives access to the
     /// server.
     permit: ClientPermit,
@@ -129,7 +130,7 @@ impl<B> Drop for Connection<B> {
 
 impl<B: Backend> Connection<B> {
     pub(crate) fn new(
-        stream: Socket,
+        stream: Stream,
         permit: ClientPermit,
         client: Rc<Client>,
         backend: Rc<B>,
@@ -365,7 +366,7 @@ impl<B: Backend> Connection<B> {
         let server = &self.permit.server;
         server.count_refused();
         if let ProtocolError::Foreign(protocol) = error {
-            let (now, from) = ((server.settings.clock)(), self.stream.tcp().peer_addr().ok());
+            let (now, from) = ((server.settings.clock)(), self.client_session.login.peer_address);
             server.protocol_warnings.record(
                 now,
                 from,

@@ -1,19 +1,19 @@
 //! The accept loop of the Redis server: accepts TCP connections, and spawns one task per client.
 
+mod proxies;
+
 use std::rc::Rc;
 
 use servers::net::listen::Listeners;
-use servers::net::socket::Socket;
 use tokio::net::TcpStream;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use self::proxies::Proxies;
 use crate::backend::Backend;
-use crate::background::pulses::{self, Watcher};
-use crate::background::{hub_driver, maintenance, parameter_sync, user_sync};
+use crate::background::{hub_driver, maintenance, parameter_sync, pulses, user_sync};
 use crate::client_quota::ClientPermit;
-use crate::connection::proxied::{self, Greeting};
-use crate::connection::{Connection, buffer_pool};
+use crate::connection::{Connection, Stream, buffer_pool, proxied};
 use crate::prefetch::Prefetching;
 use crate::server::client_list::Client;
 use crate::server::encryption::Tls;
@@ -34,6 +34,7 @@ pub async fn serve<B: Backend>(
     let mut has_logged_error = false;
     let (task_server, task_backend) = (Rc::clone(&server), Rc::clone(&backend));
     let (watchers, new_watchers) = mpsc::unbounded_channel();
+    let proxies = Rc::new(Proxies::new(watchers));
     tokio::task::spawn_local(async move {
         let chores = async {
             tokio::join!(
@@ -58,7 +59,7 @@ pub async fn serve<B: Backend>(
             () = server.stopped() => return,
         };
         match accepted {
-            Ok(stream) => spawn_client_task(stream, &server, &backend, watchers.clone()),
+            Ok(stream) => spawn_client_task(stream, &server, &backend, Rc::clone(&proxies)),
             Err(error) => {
                 if !has_logged_error {
                     log::warn!("cannot accept clients, retrying: {error}");
@@ -99,7 +100,7 @@ fn spawn_client_task<B: Backend>(
     stream: TcpStream,
     server: &Rc<RedisServer>,
     backend: &Rc<B>,
-    watchers: mpsc::UnboundedSender<Watcher>,
+    proxies: Rc<Proxies>,
 ) {
     // All replies of a batch are written together, so Nagle's algorithm could only delay them.
     let _ = stream.set_nodelay(true);
@@ -115,7 +116,7 @@ fn spawn_client_task<B: Backend>(
                 Ok(_) => {
                     _ = timeout(
                         reserved_connections::LIFETIME,
-                        serve_client(stream, permit, client, backend, watchers),
+                        serve_client(stream, permit, client, backend, proxies),
                     )
                     .await
                 }
@@ -124,7 +125,7 @@ fn spawn_client_task<B: Backend>(
         })
     } else {
         tokio::task::spawn_local(Prefetching {
-            future: serve_client(stream, permit, client, backend, watchers),
+            future: serve_client(stream, permit, client, backend, proxies),
         })
     };
     server.clients.add(list_entry, task.abort_handle());
@@ -137,7 +138,7 @@ async fn serve_client<B: Backend>(
     permit: ClientPermit,
     client: Rc<Client>,
     backend: Rc<B>,
-    watchers: mpsc::UnboundedSender<Watcher>,
+    proxies: Rc<Proxies>,
 ) {
     let Some(mut socket) = permit.server.set_up_encryption(stream).await else { return };
     client.tls.set(Tls::of(&socket));
@@ -147,36 +148,13 @@ async fn serve_client<B: Backend>(
         match Box::pin(proxied::read_greeting(&mut socket, &permit)).await {
             Ok(None) => {}
             Ok(Some(greeting)) => {
-                let connection = (socket, permit, client, backend);
-                return Box::pin(serve_proxy(greeting, connection, &watchers)).await;
+                return Box::pin(proxies.serve(greeting, socket, permit, backend)).await;
             }
             Err(_) => return,
         }
     }
     // A socket error affects only this client, whose connection is closed anyway.
-    let _ = Connection::new(socket, permit, client, backend).serve().await;
-}
-
-async fn serve_proxy<B: Backend>(
-    greeting: Greeting,
-    (mut socket, permit, client, backend): (Socket, ClientPermit, Rc<Client>, Rc<B>),
-    watchers: &mpsc::UnboundedSender<Watcher>,
-) {
-    match greeting {
-        _ if permit.is_reserved() => {
-            _ = socket.write_short(reserved_connections::MAX_CLIENTS_ERROR)
-        }
-        Greeting::Open(number, open) => {
-            _ = Connection::new(socket, permit, client, backend).serve_proxied(number, *open).await;
-        }
-        Greeting::Watch => {
-            // It is no client, but its socket still takes one of their slots.
-            permit.server.clients.remove(permit.id);
-            let (_on_close, closed) = oneshot::channel();
-            drop(watchers.send(Watcher { socket, _on_close }));
-            _ = closed.await;
-        }
-    }
+    let _ = Connection::new(Stream::Direct(socket), permit, client, backend).serve().await;
 }
 
 /// Sends the error "max number of clients reached", if the socket accepts it without blocking. The

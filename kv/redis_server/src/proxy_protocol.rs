@@ -1,7 +1,10 @@
 //! What `raft proxy` and a node say to each other at the node's port for clients ("Between a proxy
 //! and a node" in `docs/internals/wire.md`). The proxy sends [`GREETING`], and then both send frames.
+//! Those of a client's connection travel in a channel of a [`link`].
 //!
 //! A node trusts a proxy no more than a client: nothing in a frame may grant a permission.
+
+pub mod link;
 
 use std::io;
 use std::net::SocketAddr;
@@ -32,7 +35,15 @@ pub const PULSE_INTERVAL: Duration = Duration::from_millis(100);
 pub enum Kind {
     /// From a proxy, as its only frame: asks for pulses.
     Watch = 1,
-    /// From a proxy, as its first frame: an [`Open`].
+    /// From a proxy, as its first frame: the socket is a [`link`], and has only the next three kinds.
+    Link,
+    /// From a proxy: opens a channel.
+    Begin,
+    /// Bytes of a channel, or none. The header's offset says how many its sender has read.
+    Data,
+    /// Closes a channel in both directions.
+    Close,
+    /// From a proxy, as the first frame in a channel: an [`Open`].
     Open,
     /// From a proxy: a client's bytes, or none. The header's offset acknowledges replies, and its
     /// number is a stamp, or 0 if the writes are not to be recorded.
@@ -57,8 +68,8 @@ pub enum Kind {
 pub struct Header {
     /// What the frame holds.
     pub kind: Kind,
-    /// The connection that the frame belongs to.
-    pub connection: u32,
+    /// The channel that a frame of a link belongs to, and otherwise 0.
+    pub channel: u32,
     /// Number of bytes after the header.
     pub length: usize,
     /// An offset in the connection's input.
@@ -68,10 +79,15 @@ pub struct Header {
 }
 
 impl Header {
+    /// Returns a header whose other fields are 0.
+    pub fn new(kind: Kind, length: usize) -> Header {
+        Header { kind, channel: 0, length, offset: 0, number: 0 }
+    }
+
     /// Appends the header.
     pub fn encode(&self, out: &mut impl BufMut) {
         out.put_u8(self.kind as u8);
-        out.put_u32_le(self.connection);
+        out.put_u32_le(self.channel);
         out.put_u32_le(self.length as u32);
         out.put_u64_le(self.offset);
         out.put_u64_le(self.number);
@@ -81,20 +97,28 @@ impl Header {
     pub fn decode(bytes: &[u8; HEADER_BYTES]) -> io::Result<Header> {
         use Kind::*;
         let mut rest = &bytes[1..];
-        let all = [Watch, Open, Input, LastInput, Pulse, Setup, Replies, PinnedReplies, End];
+        let all = [
+            Watch,
+            Link,
+            Begin,
+            Data,
+            Close,
+            Open,
+            Input,
+            LastInput,
+            Pulse,
+            Setup,
+            Replies,
+            PinnedReplies,
+            End,
+        ];
         let kind = all.into_iter().find(|kind| *kind as u8 == bytes[0]).ok_or_else(violation)?;
-        let (connection, length) = (rest.get_u32_le(), rest.get_u32_le() as usize);
-        let is_message = !matches!(kind, Input | LastInput | Replies | PinnedReplies);
+        let (channel, length) = (rest.get_u32_le(), rest.get_u32_le() as usize);
+        let is_message = !matches!(kind, Data | Input | LastInput | Replies | PinnedReplies);
         if is_message && length > MAX_MESSAGE_BYTES {
             return Err(violation());
         }
-        Ok(Header {
-            kind,
-            connection,
-            length,
-            offset: rest.get_u64_le(),
-            number: rest.get_u64_le(),
-        })
+        Ok(Header { kind, channel, length, offset: rest.get_u64_le(), number: rest.get_u64_le() })
     }
 }
 
@@ -103,10 +127,17 @@ pub fn violation() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "an invalid frame")
 }
 
+/// Returns what a proxy sends first on a socket for this purpose.
+pub fn greeting(purpose: Kind) -> Vec<u8> {
+    let mut bytes = GREETING.to_vec();
+    Header::new(purpose, 0).encode(&mut bytes);
+    bytes
+}
+
 /// Appends a frame that holds a message.
-pub fn put_message(kind: Kind, connection: u32, message: &impl Serialize, out: &mut impl BufMut) {
+pub fn put_message(kind: Kind, message: &impl Serialize, out: &mut impl BufMut) {
     let payload = rmp_serde::to_vec(message).expect("messages hold nothing that MessagePack lacks");
-    Header { kind, connection, length: payload.len(), offset: 0, number: 0 }.encode(out);
+    Header::new(kind, payload.len()).encode(out);
     out.put_slice(&payload);
 }
 

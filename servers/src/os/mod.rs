@@ -101,7 +101,7 @@ pub(crate) fn clock_with_sleep() -> ClockId {
 
 /// Makes a connection fail once data stays unacknowledged for this long. Other systems keep their
 /// own, longer timeout.
-pub(crate) fn limit_unacknowledged(socket: impl AsFd, limit: Duration) -> io::Result<()> {
+pub fn limit_unacknowledged(socket: impl AsFd, limit: Duration) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     if is_linux() {
         rustix::net::sockopt::set_tcp_user_timeout(socket, limit.as_millis() as u32)?;

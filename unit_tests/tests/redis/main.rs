@@ -9,6 +9,7 @@ mod deferrals;
 mod examples;
 mod foreign_requests;
 mod forms;
+mod links;
 mod masters;
 mod monitor;
 mod newer;

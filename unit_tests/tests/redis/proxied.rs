@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use proxy::choice::{Candidate, Situation, choose};
 use proxy::relay::{Cause, Lane, MAX_ERROR_BYTES, Relay};
-use redis_server::proxy_protocol::{self, End, Kind, Pulse, Setup};
+use redis_server::proxy_protocol::{self, End, HEADER_BYTES, Header, Kind, Pulse, Setup};
 use servers::group::api::{NodeRefusal, Outcome};
 
 use crate::resp_server::{Open, Random, open};
@@ -17,19 +17,47 @@ const STAMP: u64 = 1;
 fn relay() -> Relay {
     static LANES: AtomicU64 = AtomicU64::new(0);
     let token = u128::from(LANES.fetch_add(1, Ordering::Relaxed)).to_le_bytes();
-    Relay::new(1, "127.0.0.1:1".parse().unwrap(), Lane::new(token))
+    Relay::new("127.0.0.1:1".parse().unwrap(), Lane::new(token))
+}
+
+/// The only channel of a link. It neither waits for a window nor reports what it has read.
+struct Channel(TcpStream);
+
+impl Channel {
+    fn to(server: &Open) -> Channel {
+        let (mut socket, mut frames) =
+            (server.connect().stream, proxy_protocol::greeting(Kind::Link));
+        Header::new(Kind::Begin, 0).encode(&mut frames);
+        socket.write_all(&frames).unwrap();
+        Channel(socket)
+    }
+
+    fn send(&mut self, bytes: &[u8]) {
+        let mut frame = Vec::new();
+        Header::new(Kind::Data, bytes.len()).encode(&mut frame);
+        self.0.write_all(&[&frame, bytes].concat()).unwrap();
+    }
+
+    /// Returns the next bytes, or `None` once the node has closed the channel.
+    fn receive(&mut self) -> Option<Vec<u8>> {
+        let mut head = [0; HEADER_BYTES];
+        self.0.read_exact(&mut head).unwrap();
+        let header = Header::decode(&head).unwrap();
+        let mut bytes = vec![0; header.length];
+        self.0.read_exact(&mut bytes).unwrap();
+        (header.kind == Kind::Data).then_some(bytes)
+    }
 }
 
 /// Runs a stay until all requests are answered, or the node ends it.
 fn stay(relay: &mut Relay, server: &Open, stamp: u64) -> Option<End> {
-    let (mut socket, mut buffer) = (server.connect().stream, vec![0; 1 << 16]);
+    let mut channel = Channel::to(server);
     relay.begin_stay(stamp, Duration::ZERO);
     while relay.is_waiting() {
         relay.frame_input(stamp);
-        socket.write_all(&std::mem::take(&mut relay.to_node)).unwrap();
-        let count = socket.read(&mut buffer).unwrap();
-        assert!(count > 0, "the stay has ended without a reason");
-        if let Some(end) = relay.on_frames(&buffer[..count], stamp).unwrap() {
+        channel.send(&std::mem::take(&mut relay.to_node));
+        let frames = channel.receive().expect("a stay ends with a reason");
+        if let Some(end) = relay.on_frames(&frames, stamp).unwrap() {
             return Some(end);
         }
     }
@@ -111,11 +139,13 @@ fn damaged_frames_harm_neither_side() {
                 bytes[random.below(bytes.len())] = random.below(256) as u8;
             }
         };
-        let (mut socket, mut answer) = (server.connect().stream, Vec::new());
-        damage(&mut relay.to_node);
-        _ = exchange(&mut socket, &relay.to_node, &mut answer);
+        let (mut frames, mut answer) = (Vec::new(), Vec::new());
+        Header::new(Kind::Data, relay.to_node.len()).encode(&mut frames);
+        frames.extend_from_slice(&relay.to_node);
+        damage(&mut frames);
+        _ = exchange(&mut Channel::to(&server).0, &frames, &mut answer);
         damage(&mut answer);
-        _ = relay.on_frames(&answer, STAMP);
+        _ = relay.on_frames(answer.get(HEADER_BYTES..).unwrap_or_default(), STAMP);
         if relay.end_stay() {
             relay.give_up(Cause::Closing);
         }
@@ -234,8 +264,8 @@ fn the_state_in_a_greeting_counts_towards_the_memory_of_clients_without_a_login(
         doubt: None,
         waited,
     };
-    let (mut socket, mut frames) = (server.connect().stream, proxy_protocol::GREETING.to_vec());
-    proxy_protocol::put_message(Kind::Open, 1, &first, &mut frames);
-    socket.write_all(&frames).unwrap();
-    socket.read_to_end(&mut Vec::new()).expect("the node closes the connection");
+    let (mut channel, mut frames) = (Channel::to(&server), Vec::new());
+    proxy_protocol::put_message(Kind::Open, &first, &mut frames);
+    channel.send(&frames);
+    while channel.receive().is_some() {} // the socket times out unless the node closes the channel
 }

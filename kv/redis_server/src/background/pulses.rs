@@ -70,7 +70,7 @@ fn encoded_pulse(server: &RedisServer, backend: &impl Backend) -> Vec<u8> {
             .collect(),
     };
     let mut frame = Vec::new();
-    proxy_protocol::put_message(Kind::Pulse, 0, &pulse, &mut frame);
+    proxy_protocol::put_message(Kind::Pulse, &pulse, &mut frame);
     frame
 }
 

@@ -5,11 +5,11 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use servers::net::socket::Socket;
 use servers::node::request_batching::HangUp;
 use states::{Micros, Time};
 use tokio::io::{AsyncRead, ReadBuf};
 
+use super::Stream;
 use super::pipeline::Pipeline;
 use crate::proxy_protocol::{self, Decoder, Kind, Piece};
 use crate::server::RedisServer;
@@ -37,7 +37,6 @@ pub struct Input {
 /// What a proxy's frames say besides the client's bytes.
 pub struct ProxyInput {
     decoder: Decoder,
-    connection: u32,
     /// The offset up to which the proxy has the replies.
     pub acknowledged: u64,
     pub stamp: u64,
@@ -61,8 +60,7 @@ impl ProxyInput {
             let Some(Piece { header, bytes, is_last }) = self.decoder.next(&mut rest)? else {
                 return Ok((length, has_ended));
             };
-            let is_input = matches!(header.kind, Kind::Input | Kind::LastInput);
-            if !is_input || header.connection != self.connection {
+            if !matches!(header.kind, Kind::Input | Kind::LastInput) {
                 return Err(proxy_protocol::violation());
             }
             (self.acknowledged, self.stamp) = (header.offset, header.number);
@@ -95,9 +93,9 @@ impl Input {
     }
 
     /// Makes all further bytes count as the frames of a proxy.
-    pub fn expect_frames(&mut self, connection: u32, acknowledged: u64, stamp: u64) {
+    pub fn expect_frames(&mut self, acknowledged: u64, stamp: u64) {
         let decoder = Decoder::default();
-        self.proxy = Some(Box::new(ProxyInput { decoder, connection, acknowledged, stamp }));
+        self.proxy = Some(Box::new(ProxyInput { decoder, acknowledged, stamp }));
     }
 
     pub fn proxy(&self) -> Option<&ProxyInput> {
@@ -110,7 +108,7 @@ impl Input {
     pub fn poll_read(
         &mut self,
         cx: &mut Context,
-        socket: &mut Socket,
+        socket: &mut Stream,
         (server, client): (&RedisServer, &Client),
         parse: impl FnOnce(&mut &[u8], Time),
     ) -> Poll<io::Result<usize>> {

@@ -7,10 +7,9 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use servers::net::socket::Socket;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-use super::{Connection, CounterGuard, MAX_READ_AHEAD_WHILE_STALLED};
+use super::{Connection, CounterGuard, MAX_READ_AHEAD_WHILE_STALLED, Stream};
 use crate::backend::Backend;
 use crate::proxy_protocol::End;
 
@@ -61,7 +60,7 @@ impl Output {
     /// Writes more of the buffer. Returns the number of bytes written, or 0 once everything is
     /// flushed.
     #[inline]
-    fn poll_write(&mut self, cx: &mut Context, socket: &mut Socket) -> Poll<io::Result<usize>> {
+    fn poll_write(&mut self, cx: &mut Context, socket: &mut Stream) -> Poll<io::Result<usize>> {
         let wrote = ready!(match &self.buffer[self.written..] {
             [] => Pin::new(socket).poll_flush(cx).map_ok(|()| 0),
             rest => Pin::new(socket).poll_write(cx, rest),

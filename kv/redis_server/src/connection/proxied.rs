@@ -22,15 +22,14 @@ use store::lane_commands::{FENCED, LaneId, Ticket};
 use store::staging::INTERRUPTED;
 use tokio::time::timeout;
 
-pub use self::greeting::{Greeting, read_greeting};
-use super::Connection;
+pub use self::greeting::{Greeting, read_greeting, read_open};
+use super::{Connection, Stream};
 use crate::backend::Backend;
 use crate::proxy_protocol::{self, End, HEADER_BYTES, Header, Kind, Open, Setup, WINDOW_BYTES};
 use crate::replies::Replies;
 
 /// The state of a proxied connection at this node.
 pub struct Stay {
-    connection: u32,
     lane: LaneId,
     epoch: u64,
     /// The offset up to which requests have replies.
@@ -82,13 +81,13 @@ impl Stay {
         if self.opening.is_some() {
             return out.clear();
         }
-        let (connection, mut head) = (self.connection, Vec::with_capacity(HEADER_BYTES));
+        let mut head = Vec::with_capacity(HEADER_BYTES);
         if std::mem::take(&mut self.is_setup_unsent) {
-            proxy_protocol::put_message(Kind::Setup, connection, &self.setup, &mut head);
+            proxy_protocol::put_message(Kind::Setup, &self.setup, &mut head);
         }
         self.limit = parsed + WINDOW_BYTES;
         let kind = if self.is_pinned { Kind::PinnedReplies } else { Kind::Replies };
-        Header { kind, connection, length: out.len(), offset: self.answered, number: self.limit }
+        Header { offset: self.answered, number: self.limit, ..Header::new(kind, out.len()) }
             .encode(&mut head);
         out.splice(..0, head);
     }
@@ -97,15 +96,15 @@ impl Stay {
     pub fn last_frame(&mut self, usual: End) -> Option<Vec<u8>> {
         let mut frame = Vec::new();
         let end = self.end.take().unwrap_or(usual);
-        proxy_protocol::put_message(Kind::End, self.connection, &end, &mut frame);
+        proxy_protocol::put_message(Kind::End, &end, &mut frame);
         (!std::mem::replace(&mut self.has_ended, true)).then_some(frame)
     }
 }
 
 impl<B: Backend> Connection<B> {
     /// Serves a client of a proxy, and tells the proxy why its stay has ended.
-    pub async fn serve_proxied(&mut self, connection: u32, open: Open) -> io::Result<()> {
-        let served = match self.begin_stay(connection, open).await {
+    pub async fn serve_proxied(&mut self, open: Open) -> io::Result<()> {
+        let served = match Box::pin(self.begin_stay(open)).await {
             Ok(()) => self.serve().await,
             failed => failed,
         };
@@ -227,12 +226,12 @@ impl<B: Backend> Connection<B> {
 impl<B> Connection<B> {
     /// Tells the proxy if another task has disconnected the client, which aborts this one.
     pub(super) fn report_kill(&mut self) {
-        if let Some(stay) = &mut self.stay
+        if let (Some(stay), Stream::Proxied(channel)) = (&mut self.stay, &mut self.stream)
             && self.permit.server.clients.get(self.permit.id).is_none()
             && self.output.is_between_frames()
             && let Some(frame) = stay.last_frame(End::Killed)
         {
-            self.stream.write_short(&frame);
+            channel.write_short(&frame);
         }
     }
 }

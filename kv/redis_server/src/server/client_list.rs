@@ -197,6 +197,13 @@ impl Client {
         }
     }
 
+    /// Replaces the port in the client's address.
+    pub fn with_port(mut self, port: u16) -> Client {
+        let host = self.address.rsplit_once(':').map_or("?", |(host, _)| host);
+        self.address = format!("{host}:{port}");
+        self
+    }
+
     pub fn sender(&self) -> Sender {
         let name = self.name.borrow().chars().take(MAX_LOGGED_NAME_CHARS).collect();
         Sender { address: self.address.clone(), name }

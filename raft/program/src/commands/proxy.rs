@@ -30,7 +30,7 @@ pub fn proxy(options: options::Proxy) -> anyhow::Result<()> {
         clients,
         http: http.transpose()?,
         seeds,
-        max_clients: listen::reserve_descriptors_for(options.max_clients.get().into(), 2) as usize,
+        max_clients: listen::reserve_descriptors(options.max_clients.get().into()) as usize,
         read_tls: Connector::of_environment,
     };
     let on_listening = |address| {

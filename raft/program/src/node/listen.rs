@@ -179,12 +179,7 @@ pub fn warn_of_outgoing_ports(nodes: &[CreatedNode]) {
 
 /// Returns how many clients can connect, after asking the system for enough file descriptors.
 pub fn reserve_descriptors(max_clients: u64) -> u64 {
-    reserve_descriptors_for(max_clients, 1)
-}
-
-/// Like [`reserve_descriptors`], if a client takes several.
-pub fn reserve_descriptors_for(max_clients: u64, per_client: u64) -> u64 {
-    let wanted = max_clients * per_client + RESERVED_DESCRIPTORS;
+    let wanted = max_clients + RESERVED_DESCRIPTORS;
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_some_and(|current| current < wanted) {
         let current = limit.maximum.map_or(wanted, |maximum| wanted.min(maximum));
@@ -193,7 +188,7 @@ pub fn reserve_descriptors_for(max_clients: u64, per_client: u64) -> u64 {
             setrlimit(Resource::Nofile, Rlimit { current: Some(current), maximum: limit.maximum });
     }
     let fitting = getrlimit(Resource::Nofile).current.map_or(max_clients, |current| {
-        max_clients.min((current.saturating_sub(RESERVED_DESCRIPTORS) / per_client).max(1))
+        max_clients.min(current.saturating_sub(RESERVED_DESCRIPTORS).max(1))
     });
     if fitting < max_clients {
         log::warn!(

@@ -8,6 +8,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use crate::client_quota::ClientPermit;
+use crate::proxy_protocol::link::Channel;
 use crate::proxy_protocol::{self, GREETING, HEADER_BYTES, Header, Kind, Open};
 
 /// Maximum time from a proxy's first byte to the end of its first frame.
@@ -16,8 +17,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// What a proxy wants from a new connection.
 pub enum Greeting {
     Watch,
-    /// A stay for the connection with this number.
-    Open(u32, Box<Open>),
+    Link,
 }
 
 /// Waits for the first byte. Returns `None`, and reads nothing, unless that is a proxy's.
@@ -33,21 +33,29 @@ pub async fn read_greeting(
     if first != GREETING[0] {
         return Ok(None);
     }
-    timeout(GREETING_TIMEOUT, read_first_frame(socket, permit)).await?.map(Some)
+    timeout(GREETING_TIMEOUT, read_first_frame(socket)).await?.map(Some)
 }
 
-async fn read_first_frame(socket: &mut Socket, permit: &ClientPermit) -> io::Result<Greeting> {
+async fn read_first_frame(socket: &mut Socket) -> io::Result<Greeting> {
     let mut head = [0; GREETING.len() + HEADER_BYTES];
     socket.read_exact(&mut head).await?;
-    let header = head.strip_prefix(GREETING).and_then(<[u8]>::first_chunk);
-    let header = Header::decode(header.ok_or_else(proxy_protocol::violation)?)?;
-    match header.kind {
-        Kind::Watch => Ok(Greeting::Watch),
-        Kind::Open if permit.charge_memory(header.length, || true) => {
-            let mut payload = vec![0; header.length];
-            socket.read_exact(&mut payload).await?;
-            Ok(Greeting::Open(header.connection, proxy_protocol::decode_message(&payload)?))
+    let mut purposes = [(Kind::Watch, Greeting::Watch), (Kind::Link, Greeting::Link)].into_iter();
+    let found = purposes.find(|(kind, _)| proxy_protocol::greeting(*kind) == head);
+    found.map(|(_, greeting)| greeting).ok_or_else(proxy_protocol::violation)
+}
+
+/// Reads the first frame of a channel.
+pub async fn read_open(channel: &mut Channel, permit: &ClientPermit) -> io::Result<Open> {
+    let read = async {
+        let mut head = [0; HEADER_BYTES];
+        channel.read_exact(&mut head).await?;
+        let header = Header::decode(&head)?;
+        if header.kind != Kind::Open || !permit.charge_memory(header.length, || true) {
+            return Err(proxy_protocol::violation());
         }
-        _ => Err(proxy_protocol::violation()),
-    }
+        let mut payload = vec![0; header.length];
+        channel.read_exact(&mut payload).await?;
+        proxy_protocol::decode_message(&payload)
+    };
+    timeout(GREETING_TIMEOUT, read).await?
 }

@@ -24,19 +24,18 @@ const REFUSAL_IS_LOST: &[u8] =
 const MAX_OFFSET: u64 = 1 << 62;
 
 impl<B: Backend> Connection<B> {
-    pub(super) async fn begin_stay(&mut self, connection: u32, mut open: Open) -> io::Result<()> {
+    pub(super) async fn begin_stay(&mut self, mut open: Open) -> io::Result<()> {
         let start =
             open.answered.checked_sub(open.setup_bytes).filter(|_| open.answered < MAX_OFFSET);
         self.requests.parsed = start.ok_or_else(proxy_protocol::violation)?;
         self.requests.admission.is_resuming = true;
-        self.input.expect_frames(connection, open.answered, open.stamp);
+        self.input.expect_frames(open.answered, open.stamp);
         self.client_session.client.proxied_for.set(Some(open.client));
         let refusal = self.client_session.login.on_proxied(open.client);
         let (has_commands, is_in_doubt) = (open.setup_bytes > 0, open.doubt.is_some());
         // The log holds only a hash of the token, so that those who read it cannot take the lane.
         let hash = hmac_sha256::Hash::hash(&open.token);
         self.stay = Some(Box::new(Stay {
-            connection,
             lane: LaneId::try_from(&hash[..size_of::<LaneId>()]).expect("the hash is longer"),
             epoch: open.epoch,
             answered: open.answered,
