@@ -221,9 +221,10 @@ impl<M: StateMachine + 'static> Driver<M> {
     async fn wait_for_events(&mut self, stop_at: Option<Time>) {
         let has_unsent = self.parts.transport.lock().flush();
         let warnings_due = self.lasting_problem_warnings.deadline() + lazy_timer::SLACK.into();
-        let deadlines = [self.parts.server.deadline(), Some(warnings_due), stop_at];
-        let deadline = deadlines.into_iter().flatten().min();
         let now = now();
+        let relays_due = self.reply_channels.finish_relays(now);
+        let deadlines = [self.parts.server.deadline(), Some(warnings_due), relays_due, stop_at];
+        let deadline = deadlines.into_iter().flatten().min();
         let span = deadline.map(|deadline| Duration::from_micros((deadline - now).0));
         let span = if has_unsent {
             Some(span.unwrap_or(TRANSPORT_FLUSH_RETRY_DELAY).min(TRANSPORT_FLUSH_RETRY_DELAY))

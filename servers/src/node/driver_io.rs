@@ -1,6 +1,8 @@
 //! The real driver's input from, and output to, the disk, the clients and the peers. Must never
 //! block on any of them.
 
+use std::collections::VecDeque;
+
 use messages::Boot;
 use states::{Space, Time};
 
@@ -10,6 +12,7 @@ use crate::group::outbox::{Parcel, Split};
 use crate::group::requests::pending::Placement;
 use crate::group::server::Event;
 use crate::monitoring::failure_detector::FailureDetector;
+use crate::node::joint_commands::{RELAY_TIMEOUT, Relay};
 use crate::node::keep_alive::SharedTransport;
 use crate::node::mailbox::Mailbox;
 use crate::node::request_batching::Recipient;
@@ -164,6 +167,8 @@ pub struct OutcomeChannels {
     senders: Vec<Option<Recipient>>,
     free: Vec<usize>,
     callers: usize,
+    /// The batches whose first caller is to wake the others, and until when.
+    relays: VecDeque<(Time, Relay)>,
 }
 
 impl OutcomeChannels {
@@ -197,19 +202,27 @@ impl OutcomeChannels {
     }
 
     pub fn answer(&mut self, token: Token, outcome: Outcome) {
-        self.remove(token).send(outcome);
+        let relay = self.remove(token).send(outcome);
+        self.relays.extend(relay.map(|relay| (now() + RELAY_TIMEOUT, relay)));
+    }
+
+    /// Wakes the callers whom the first of their batch has not woken in time. Returns when to do so
+    /// again.
+    pub fn finish_relays(&mut self, now: Time) -> Option<Time> {
+        while self.relays.pop_front_if(|(until, relay)| now >= *until || relay.is_done()).is_some()
+        {
+        }
+        self.relays.front().map(|(until, _)| *until)
     }
 
     /// Sends the replies that a split batch has, and adds an event for each of its other requests.
     pub fn split(&mut self, split: Split, events: &mut Vec<Event>) {
         let Split { token, arrived, placement, operations } = split;
-        let Recipient::Each(senders) = self.remove(token) else {
-            unreachable!("only a shared batch is split");
-        };
-        for (sender, (operation, reply)) in senders.into_iter().zip(operations) {
-            let caller = Recipient::One(sender);
+        for (caller, (operation, reply)) in self.remove(token).split().into_iter().zip(operations) {
             match reply {
-                Some(reply) => caller.send(Outcome::Done { replies: vec![reply], position: None }),
+                Some(reply) => {
+                    drop(caller.send(Outcome::Done { replies: vec![reply], position: None }))
+                }
                 None => {
                     let batch = Batch { arrived, operations: vec![operation], stale: None };
                     events.push(self.add(batch, placement, caller));

@@ -2,8 +2,10 @@
 //! from any thread and wait for their outcomes. Must never block, and never reorder batches.
 //! Wakes the server once, however much arrives.
 
+use std::future::poll_fn;
 use std::mem;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 
 use messages::health::RefusedClients;
 use messages::{ClusterId, Level, LogIndex, LogPosition, Operation};
@@ -87,10 +89,20 @@ impl Mailbox {
         self.submit_as(batch, placement, false, None).await
     }
 
-    /// Submits a batch that, if it is one small request, may be executed together with others.
+    /// Submits an application's batch that, if it is one small command, may share a log entry.
     pub async fn submit_shared(&self, batch: Batch, placement: Placement) -> Outcome {
-        let is_single = batch.operations.len() == 1;
-        self.submit_as(batch, placement, is_single, None).await
+        let command = match &batch.operations[..] {
+            [Operation::Command(it)] if it.len() <= request_batching::MAX_REQUEST_BYTES => it,
+            _ => return self.submit_as(batch, placement, false, None).await,
+        };
+        let join = |cx: &mut Context| {
+            let (mut receipt, place) = (None, (batch.arrived, placement));
+            self.put(|all| receipt = Some(request_batching::join(all, command, place, cx.waker())));
+            Poll::Ready(receipt)
+        };
+        let Some(mut receipt) = poll_fn(join).await else { return Outcome::Stopped };
+        drop(batch); // on the thread that has allocated it
+        poll_fn(|cx| receipt.poll(cx)).await
     }
 
     /// Submits a batch. It is queued at once, so that the returned future is small. With `shares`,
@@ -363,7 +375,13 @@ impl Mailbox {
 
     /// Takes all batches. Only for the server.
     pub fn take(&self) -> Vec<QueuedBatch> {
-        mem::take(&mut lock(&self.shared.queue).batches)
+        let mut batches = mem::take(&mut lock(&self.shared.queue).batches);
+        for (batch, _, recipient) in &mut batches {
+            if let Recipient::Joint(callers) = recipient {
+                batch.operations = callers.take_operations();
+            }
+        }
+        batches
     }
 
     /// Takes all queued admin requests.

@@ -18,6 +18,7 @@ pub mod busy_polling;
 pub mod committed;
 pub mod driver;
 mod driver_io;
+pub mod joint_commands;
 pub mod keep_alive;
 pub mod mailbox;
 pub mod request_batching;

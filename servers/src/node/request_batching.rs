@@ -35,19 +35,21 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
 
 use messages::Operation;
-use states::Micros;
+use states::{Micros, Time};
 use tokio::sync::oneshot::Sender;
 
 use crate::group::api::{Batch, Outcome};
 use crate::group::requests::pending::{Grouping, Placement};
+use crate::node::joint_commands::{Callers, Receipt, Relay};
 use crate::node::mailbox::QueuedBatch;
 
 /// Maximum number of requests in a shared batch.
 const MAX_REQUESTS: usize = 64;
 /// A larger request gets its own batch, so that a shared one stays far below all size limits.
-const MAX_REQUEST_BYTES: usize = 1024;
+pub const MAX_REQUEST_BYTES: usize = 1024;
 /// A batch has one timeout, so its requests must have arrived at about the same time.
 const MAX_SPREAD: Micros = Micros(10_000);
 
@@ -90,6 +92,8 @@ pub enum Recipient {
     Pipeline(Caller),
     /// A caller for each operation.
     Each(Vec<Caller>),
+    /// An application's caller for each command.
+    Joint(Callers),
 }
 
 impl Recipient {
@@ -98,6 +102,7 @@ impl Recipient {
         match self {
             Recipient::One(_) | Recipient::Pipeline(_) => 1,
             Recipient::Each(senders) => senders.len(),
+            Recipient::Joint(callers) => callers.count(),
         }
     }
 
@@ -106,21 +111,32 @@ impl Recipient {
         match self {
             Recipient::One(caller) | Recipient::Pipeline(caller) => caller.has_left(),
             Recipient::Each(callers) => callers.iter().all(Caller::has_left),
+            Recipient::Joint(callers) => callers.have_left(),
         }
     }
 
     /// Returns how the batch's queries belong together.
     pub fn grouping(&self) -> Grouping {
         match self {
-            Recipient::Each(senders) if senders.len() > 1 => Grouping::Shared,
-            Recipient::Each(_) | Recipient::One(_) => Grouping::Atomic,
             Recipient::Pipeline(_) => Grouping::Pipeline,
+            _ if self.count() > 1 => Grouping::Shared,
+            _ => Grouping::Atomic,
         }
     }
 
-    /// Sends the outcome to those who still wait.
-    pub fn send(self, outcome: Outcome) {
+    /// Returns each caller on its own.
+    pub fn split(self) -> Vec<Recipient> {
+        match self {
+            Recipient::Each(callers) => callers.into_iter().map(Recipient::One).collect(),
+            Recipient::Joint(callers) => callers.split().map(Recipient::Joint).collect(),
+            one => vec![one],
+        }
+    }
+
+    /// Sends the outcome to those who still wait. Some may be woken only when the result is dropped.
+    pub fn send(self, outcome: Outcome) -> Option<Relay> {
         match (self, outcome) {
+            (Recipient::Joint(mut callers), outcome) => return callers.send(outcome),
             (Recipient::One(sender) | Recipient::Pipeline(sender), outcome) => sender.send(outcome),
             (Recipient::Each(senders), Outcome::Done { replies, position }) => {
                 for (sender, reply) in senders.into_iter().zip(replies) {
@@ -131,7 +147,32 @@ impl Recipient {
                 senders.into_iter().for_each(|sender| sender.send(failure.clone()));
             }
         }
+        None
     }
+}
+
+/// Adds an application's small command to the last batch of the queue, or to a new one.
+pub fn join(
+    batches: &mut Vec<QueuedBatch>,
+    command: &[u8],
+    (arrived, placement): (Time, Placement),
+    waker: &Waker,
+) -> Receipt {
+    if let Some((open, open_placement, Recipient::Joint(callers))) = batches.last_mut()
+        && *open_placement == placement
+        && callers.has_room()
+        && open.arrived.0.abs_diff(arrived.0) <= MAX_SPREAD.0
+    {
+        return callers.add(command, waker);
+    }
+    let (mut callers, operations) = (Callers::default(), Vec::new());
+    let receipt = callers.add(command, waker);
+    batches.push((
+        Batch { arrived, operations, stale: None },
+        placement,
+        Recipient::Joint(callers),
+    ));
+    receipt
 }
 
 /// Adds a batch of independent requests to the queue. A single small command is merged into the

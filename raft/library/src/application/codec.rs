@@ -5,7 +5,7 @@
 //! lossless [exact](super::exact) encoding.
 
 use std::any::{Any, TypeId, type_name};
-use std::io::Write;
+use std::io::{self, Write};
 use std::marker::PhantomData;
 
 use bytes::Bytes;
@@ -40,6 +40,10 @@ pub enum Encoding {
 }
 
 impl Encoding {
+    fn of(bytes: &[u8]) -> Encoding {
+        if is_exact(bytes) { Encoding::Exact } else { Encoding::MessagePack }
+    }
+
     pub fn write<T: Serialize>(self, value: &T, out: &mut impl Write) -> Result<(), String> {
         match self {
             Encoding::MessagePack => {
@@ -183,9 +187,33 @@ pub fn read_and_compare<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     may_drop: MayDrop,
 ) -> Result<(T, Option<Loss>), String> {
-    let value = read(bytes)?;
-    let loss = losses::find(bytes, &encode_like(bytes, &value)?, may_drop)?;
+    let (value, mut rest) = (read(bytes)?, Expected(Some(bytes)));
+    Encoding::of(bytes).write(&value, &mut rest)?;
+    let loss = match rest.0 {
+        Some([]) => None,
+        _ => losses::find(bytes, &encode_like(bytes, &value)?, may_drop)?,
+    };
     Ok((value, loss))
+}
+
+/// The bytes that are yet to be written, or `None` after others were.
+struct Expected<'a>(Option<&'a [u8]>);
+
+impl Write for Expected<'_> {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0 = self.0.and_then(|rest| rest.strip_prefix(bytes));
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Like [`read_and_compare`], for a state whose writer has recorded these hashes.
@@ -206,9 +234,8 @@ pub fn read_and_check<T: Serialize + DeserializeOwned>(
 }
 
 fn encode_like<T: Serialize>(bytes: &[u8], value: &T) -> Result<Vec<u8>, String> {
-    let encoding = if is_exact(bytes) { Encoding::Exact } else { Encoding::MessagePack };
     let mut own = Vec::with_capacity(bytes.len());
-    encoding.write(value, &mut own).map(|()| own)
+    Encoding::of(bytes).write(value, &mut own).map(|()| own)
 }
 
 fn read_within<T: DeserializeOwned>(bytes: &[u8], max_depth: usize) -> Result<T, String> {

@@ -110,10 +110,10 @@ pub fn name<A: Application>(command: &[u8]) -> String {
 /// the arguments.
 pub fn kind(command: &[u8]) -> u64 {
     const MAP_OF_ONE: u8 = 0x81;
-    let mut variant = rmp_serde::Deserializer::from_read_ref(
-        command.strip_prefix(&[MAP_OF_ONE]).unwrap_or(command),
-    );
-    let name = <&str>::deserialize(&mut variant).ok().filter(|name| is_variant(name));
+    // Serde would format an error for each command that is no enum.
+    let name =
+        rmp::decode::read_str_from_slice(command.strip_prefix(&[MAP_OF_ONE]).unwrap_or(command));
+    let name = name.ok().map(|(name, _)| name).filter(|name| is_variant(name));
     name.map_or(0, |name| hash_bytes(name.as_bytes()))
 }
 

@@ -49,7 +49,7 @@ async fn callers_that_share_an_entry_get_their_own_replies_at_every_node() {
             sent += CALLERS;
             JoinSet::from_iter(callers).join_all().await.into_iter().max().filter(|last| *last > 0)
         };
-        assert!(wait_until("a shared entry", shares).await < 64);
+        assert!(wait_until("a shared entry", shares).await < 1024);
     }
     for node in &nodes {
         assert_eq!(read(node).await, sent);

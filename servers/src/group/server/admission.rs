@@ -21,7 +21,9 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn admit_from_client(&mut self, id: RequestId) {
         let request = &self.requests.pending[id];
         let work = self.applier.estimate(request);
-        if work.lane != Lane::Light && request.grouping == Grouping::Shared {
+        let budget = admission::budget(self.settings.client_timeout);
+        let is_light = work.lane == Lane::Light && work.nanos / 1_000 <= budget.0 / 2;
+        if !is_light && request.grouping == Grouping::Shared {
             // The batch could be far above the budget, and would hold up its light commands.
             return self.split(id, Vec::new());
         }
