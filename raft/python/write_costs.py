@@ -1,6 +1,6 @@
 """Measures writes on three processes with a pinned leader, so that versions can be compared.
 
-PYTHONSAFEPATH=1 python write_costs.py DIRECTORY
+PYTHONSAFEPATH=1 python write_costs.py DIRECTORY MB
 """
 
 import statistics
@@ -21,10 +21,11 @@ SECONDS = 3
 
 
 class Counters(raft.Replicated, name="counters"):
-    """Fifty counters."""
+    """Fifty counters, and as much other data as the second argument says."""
 
     def __init__(self) -> None:
         self.by_key = dict.fromkeys(range(50), 0)
+        self.ballast = [f"{number:100}" for number in range(10_000 * int(sys.argv[2]))]
 
     @raft.command
     def add(self, key: int) -> int:
@@ -70,7 +71,7 @@ def run(directory: str, leader: int, where: str) -> None:
     with Launcher(parent=directory) as launcher:
         data, members = str(launcher.directory), [it.address for it in launcher.place("node")]
         for number in 1, 2:
-            words = [sys.executable, __file__, data, number, leader, *members]
+            words = [sys.executable, __file__, data, sys.argv[2], number, leader, *members]
             launcher.tools.append(Process(*words, stdin=PIPE))
         with start(data, 0, leader, members) as node:
             until(lambda: (status := node.status()) and status.leader == members[leader])
@@ -78,9 +79,9 @@ def run(directory: str, leader: int, where: str) -> None:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) == 2:
+    if len(sys.argv) == 3:
         for leader, where in enumerate(["the leader", "a follower"]):
             run(sys.argv[1], leader, where)
     else:
-        with start(sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:]):
+        with start(sys.argv[1], int(sys.argv[3]), int(sys.argv[4]), sys.argv[5:]):
             sys.stdin.read()

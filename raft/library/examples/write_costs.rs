@@ -1,7 +1,7 @@
 //! Measures what an application pays for its writes and for a clean stop, on three nodes in this
-//! process with a pinned leader. It uses only what 0.5.0 has too, so that versions can be compared.
+//! process with a pinned leader. It uses only what 0.6.0 has too, so that versions can be compared.
 //!
-//! Arguments: a directory on the disk to measure, and optionally the sizes of states to stop, in MB.
+//! Arguments: a directory on the disk to measure, and the sizes of the states, in MB.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -42,34 +42,22 @@ impl MemoryMachine for Counters {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Fallible<()> {
     let mut arguments = std::env::args().skip(1);
-    let directory = arguments.next().ok_or("usage: write_costs DIRECTORY [MB]...")?;
-    let data = tempfile::tempdir_in(&directory)?;
-    let nodes = start(data.path(), 3, 0).await?;
-    measure_writes(&nodes[0], &nodes[1]).await?;
-    for node in nodes {
-        node.shutdown().await?;
-    }
+    let directory = arguments.next().ok_or("usage: write_costs DIRECTORY MB...")?;
     for megabytes in arguments {
+        println!("a state of {megabytes} MB");
         let data = tempfile::tempdir_in(&directory)?;
-        let node = start(data.path(), 1, megabytes.parse()?).await?.remove(0);
-        node.propose(0).await?;
-        node.snapshot().await?;
-        tokio::time::sleep(DURATION).await; // the first comparison of digests passes
-        node.propose(0).await?;
-        let snapshot = timed(node.snapshot()).await?;
-        node.propose(0).await?;
-        let stop = timed(node.shutdown()).await?;
-        println!("{megabytes} MB: a snapshot takes {snapshot:.1?}, and a stop {stop:.1?}");
+        let nodes = start(data.path(), megabytes.parse()?).await?;
+        measure_writes(&nodes[0], &nodes[1]).await?;
+        measure_handover(&nodes[0], &nodes[1]).await?;
+        for node in &nodes[1..] {
+            node.shutdown().await?;
+        }
     }
     Ok(())
 }
 
-async fn start(
-    data: &std::path::Path,
-    size: u16,
-    megabytes: usize,
-) -> Fallible<Vec<Handle<Counters>>> {
-    let members = Vec::from_iter((0..size).map(|node| format!("127.0.0.1:{}", 21_300 + node)));
+async fn start(data: &std::path::Path, megabytes: usize) -> Fallible<Vec<Handle<Counters>>> {
+    let members = Vec::from_iter((0..3).map(|node| format!("127.0.0.1:{}", 21_300 + node)));
     let ballast = move || vec!["x".repeat(100); megabytes * 10_000];
     let mut nodes = Vec::new();
     for (number, address) in members.iter().enumerate() {
@@ -84,6 +72,7 @@ async fn start(
         node.ready().await?;
     }
     nodes[0].watch_role().wait_for(|known| known.role == Role::Leader).await?;
+    tokio::time::sleep(DURATION).await; // the first snapshots are written
     Ok(nodes)
 }
 
@@ -109,17 +98,17 @@ async fn measure_writes(leader: &Handle<Counters>, follower: &Handle<Counters>) 
     }
     let [write, read] = [writes, reads].map(|mut times| *times.select_nth_unstable(1_000).1);
     println!("medians: a write takes {write:.0?}, and a follower's read after it {read:.0?}");
+    Ok(())
+}
 
-    for (name, count) in [("at 5 writes/s", 15), ("while idle", 0)] {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        let (before, end) = (syncs(leader).await?, Instant::now() + DURATION);
-        for key in 0..count {
-            leader.propose(key).await?;
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        tokio::time::sleep_until(end.into()).await;
-        println!("{name}: {} syncs of the log in {DURATION:?}", syncs(leader).await? - before);
+/// Stops the leader cleanly, while one caller writes at a follower.
+async fn measure_handover(leader: &Handle<Counters>, follower: &Handle<Counters>) -> Fallible<()> {
+    let (leader, began, mut longest) = (leader.clone(), Instant::now(), Duration::ZERO);
+    let stop = tokio::spawn(async move { leader.shutdown().await.map(|()| began.elapsed()) });
+    while !stop.is_finished() {
+        longest = longest.max(timed(follower.propose(0)).await?);
     }
+    println!("the leader stops in {:.0?}, and writes pause for {longest:.0?}", stop.await??);
     Ok(())
 }
 
@@ -129,10 +118,4 @@ async fn timed<T, E: Error + 'static>(
     let began = Instant::now();
     call.await?;
     Ok(began.elapsed())
-}
-
-async fn syncs(node: &Handle<Counters>) -> Fallible<u64> {
-    let metrics = node.metrics().await?;
-    let line = metrics.lines().find(|it| it.contains("_count{") && it.contains(r#"stage="sync""#));
-    Ok(line.and_then(|line| line.rsplit(' ').next()).ok_or("no count of syncs")?.parse()?)
 }
