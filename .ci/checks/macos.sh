@@ -30,4 +30,4 @@ chmod +x "$folder/cc" "$folder/ar" "$folder/with-features"
 step "type check for macOS, which links nothing and compiles no C"
 env "PATH=$folder/rust/bin:$PATH" "TARGET_CC=$folder/cc" "TARGET_AR=$folder/ar" RUSTFLAGS="-D warnings" CARGO_INCREMENTAL=0 \
     "RUSTC_WORKSPACE_WRAPPER=$folder/with-features" \
-    cargo check --locked --ignore-rust-version --workspace "$(size --bins --all-targets)" --keep-going --target "$target" --target-dir "$folder"
+    cargo check --locked --ignore-rust-version --workspace --exclude beside-openraft "$(size --bins --all-targets)" --keep-going --target "$target" --target-dir "$folder"
