@@ -43,6 +43,13 @@ class Deploy:
         if action.startswith("write"):
             for node in filter(Node.is_running, nodes):
                 self.write(node, argument)
+                # What the leader has stored must survive what follows, although no check was awaited.
+                if action != "write" and (answer := node.ask("read")).get("is_leader"):
+                    self.judge(node, answer, len(self.rows))
+            if action == "write+transfer":
+                self.transfer(self.nodes[int(where) + 1])
+        elif action == "transfer":
+            self.transfer(nodes[0])
         elif action == "leads":
             self.await_condition(lambda: bool(nodes[0].ask("read").get("is_leader")))
         elif action == "unrepaired":
@@ -109,6 +116,11 @@ class Deploy:
             has_other_fields = self.edit.later[0].shape != FIRST.shape
             if self.edit.changes_state and (node.is_costly or has_other_fields):
                 self.unchecked_write = sent
+
+    def transfer(self, to: Node) -> None:
+        """Make this node the leader, without reading any other."""
+        if not holds_within(lambda: to.ask(f"transfer {to.data.name}")["error"] is None, DEADLINE):
+            raise Violation(f"{to.data.name} cannot become the leader")
 
     def take_backup(self, node: Node) -> None:
         if not self.backup.exists() and self.read_all(PATIENCE):

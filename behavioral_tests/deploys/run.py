@@ -41,6 +41,12 @@ DIRECTED = [
     ("fee in a setting", _CHEAP, "stop 2, write 0 odd, kill 1, start 1 1"),
     ("fee in a setting", _CHEAP, "write+stop 2 put, kill all, start all 1"),
     ("fee in a setting", _COSTLY, "stop 2, write 0 odd, start 2 1"),
+    ("fee in a setting", _COSTLY, "transfer 0, deploy 1 1, write+transfer 0 put"),
+    (
+        "fee in a setting",
+        _COSTLY,
+        "transfer 0, stop 2, write+stop 1 put, kill 0, start 1 1, start 2 1",
+    ),
     ("validator", _COSTLY, "write 0 odd, kill all, power 1, start 1 1, start 2 1"),
     ("initial state", _COSTLY, "refill 0 1"),
     ("initial state", _ONE, "kill 0, start 0 1"),
@@ -76,7 +82,9 @@ class Case:
 def directed(language: str) -> list[Case]:
     """Return the cases that seeds rarely reach, or that need one particular protection."""
     cases = (Case(edit, *cluster, steps) for edit, cluster, steps in DIRECTED)
-    return [case for case in cases if language in EDITS[case.edit].languages]
+    # The Python package has no call that transfers the leadership.
+    possible = (case for case in cases if language == "rust" or "transfer" not in case.steps)
+    return [case for case in possible if language in EDITS[case.edit].languages]
 
 
 def generate(number: int, language: str) -> Case:

@@ -92,7 +92,9 @@ def cpu_time(raft: str, rounds: int) -> str:
         ]
         for command in "GET", "SET":
             runs = [(redis, [redis]), (leader, [leader]), (proxy.server, [leader, proxy.server])]
-            times = [[it for run in runs for it in cpu_micros(*run, command)] for _ in range(rounds)]
+            times = [
+                [it for run in runs for it in cpu_micros(*run, command)] for _ in range(rounds)
+            ]
             cells = [f"{statistics.median(each[0] for each in times):.1f} µs"]
             for column in 1, 2, 3:
                 ratio = statistics.median(each[column] / each[0] for each in times)
@@ -191,4 +193,6 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     text = "\n\n".join(it(options.raft, options.rounds) for it in (throughput, cpu_time, moves))
     print(text)
-    sections.write("internals/benchmarks.md", "proxy", text, {"Raft": options.raft, "Redis": "redis-server"})
+    sections.write(
+        "internals/benchmarks.md", "proxy", text, {"Raft": options.raft, "Redis": "redis-server"}
+    )

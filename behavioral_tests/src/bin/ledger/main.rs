@@ -152,6 +152,9 @@ async fn answer<A: Application<Command: Command, Query = ()>>(
         ["backup", file] => {
             json!({ "error": node.backup(file).await.err().map(|it| it.to_string()) })
         }
+        ["transfer", to] => {
+            json!({ "error": node.transfer_leadership(Some(to)).await.err().map(|it| it.to_string()) })
+        }
         _ => json!({ "error": "no such request" }),
     }
 }
