@@ -13,6 +13,8 @@ use tokio::task::JoinSet;
 const CALLERS: u64 = 200;
 const DURATION: Duration = Duration::from_secs(3);
 const KEYS: u64 = 50;
+/// The command that adds a megabyte to the state.
+const GROW: u64 = u64::MAX;
 
 type Fallible<T> = Result<T, Box<dyn Error>>;
 
@@ -31,6 +33,9 @@ impl Application for Counters {
 
 impl MemoryMachine for Counters {
     fn apply(&mut self, _: At, key: u64) -> u64 {
+        if key == GROW {
+            self.ballast.extend(vec!["x".repeat(100); 10_000]);
+        }
         *self.by_key.entry(key % KEYS).and_modify(|count| *count += 1).or_insert(1)
     }
 
@@ -58,13 +63,9 @@ async fn main() -> Fallible<()> {
 
 async fn start(data: &std::path::Path, megabytes: usize) -> Fallible<Vec<Handle<Counters>>> {
     let members = Vec::from_iter((0..3).map(|node| format!("127.0.0.1:{}", 21_300 + node)));
-    let ballast = move || vec!["x".repeat(100); megabytes * 10_000];
     let mut nodes = Vec::new();
     for (number, address) in members.iter().enumerate() {
-        let builder = Node::builder("counters", move || Counters {
-            ballast: ballast(),
-            ..Counters::default()
-        });
+        let builder = Node::builder("counters", Counters::default);
         let builder = builder.address(address).members(&members).priority(u64::from(number == 0));
         nodes.push(builder.data(data.join(number.to_string())).start().await?);
     }
@@ -72,7 +73,12 @@ async fn start(data: &std::path::Path, megabytes: usize) -> Fallible<Vec<Handle<
         node.ready().await?;
     }
     nodes[0].watch_role().wait_for(|known| known.role == Role::Leader).await?;
-    tokio::time::sleep(DURATION).await; // the first snapshots are written
+    for _ in 0..megabytes {
+        nodes[0].propose(GROW).await?;
+    }
+    for node in &nodes {
+        node.snapshot().await?;
+    }
     Ok(nodes)
 }
 

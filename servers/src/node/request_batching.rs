@@ -7,7 +7,7 @@
 // - When do connections share a batch? When each has one command of up to 1 KiB, and these wait in
 //   the mailbox together. Up to 64 writes then share a log entry, and up to 64 reads a request.
 //   Nothing waits for others to join. Scripts, commands in `@dangerous`, and a connection whose
-//   last replies exceeded 4 KiB never share.
+//   last replies exceeded 4 KiB never share. An application's callers share more (`joint_commands.rs`).
 // - How does each keep its own limits? A batch's limits are checked between its commands, so a
 //   command either runs with all of its own or has no effect. In the second case its connection
 //   submits it again, alone. To the store, a shared entry is a pipeline, so it needs no new level.
