@@ -36,6 +36,7 @@ class Deploy:
         self.last_served = {node: FIRST for node in nodes}
         # When the last write was sent, if only a check can compare what it has stored.
         self.unchecked_write: float | None = None
+        self.last_sent = 0.0
 
     def take(self, action: str, where: str, argument: str = "0") -> None:
         """Take one step at the node with this number, or at all."""
@@ -52,6 +53,8 @@ class Deploy:
             self.transfer(nodes[0])
         elif action == "leads":
             self.await_condition(lambda: bool(nodes[0].ask("read").get("is_leader")))
+        elif action == "checked":
+            self.await_condition(lambda: self.have_snapshots(all, self.last_sent))
         elif action == "unrepaired":
             self.await_condition(lambda: True)
             if any("result-differed" in node.ask("read")["warnings"] for node in nodes):
@@ -104,7 +107,7 @@ class Deploy:
         fees = {FIRST.fee} | {it.release.fee for it in self.nodes if it.is_running()}
         if self.edit.kind is Kind.HIDDEN:
             fees = {it.release.fee for it in self.nodes if it.is_running()}
-        sent = time.time()
+        self.last_sent = time.time()
         answer = node.ask(f"write {self.last_id} {kind}")
         memo = 10 if kind == "new" and node.release.addition else 0
         if "lost" in answer:
@@ -115,7 +118,7 @@ class Deploy:
             self.promised[self.last_id] = {round(0.1 + fee + memo, 12) for fee in fees}
             has_other_fields = self.edit.later[0].shape != FIRST.shape
             if self.edit.changes_state and (node.is_costly or has_other_fields):
-                self.unchecked_write = sent
+                self.unchecked_write = self.last_sent
 
     def transfer(self, to: Node) -> None:
         """Make this node the leader, without reading any other."""

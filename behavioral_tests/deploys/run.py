@@ -36,7 +36,7 @@ DIRECTED = [
     ("fee", _CHEAP, "deploy 1 1, write all put"),
     ("fee", _COSTLY, "deploy 1 1, deploy 2 1, leads 0, write+stop 0 put"),
     ("fee and a new field", _COSTLY, "deploy 1 1, deploy 2 1, leads 0, write+stop 0 put"),
-    ("fee", _COSTLY, "write 0 put, kill all, start all 1"),
+    ("fee", _COSTLY, "write 0 put, checked all, kill all, start all 1"),
     ("fee in a setting", _CHEAP, "deploy 1 1, write 1 put, write 0 put"),
     ("fee in a setting", _CHEAP, "stop 2, write 0 odd, kill 1, start 1 1"),
     ("fee in a setting", _CHEAP, "write+stop 2 put, kill all, start all 1"),
