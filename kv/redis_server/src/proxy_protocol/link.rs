@@ -329,7 +329,7 @@ impl AsyncWrite for Channel {
         }
         // What was written counts too, or a round on a slow link might never end.
         if has_had_share || link.output.len() >= limit {
-            if mem::replace(&mut state.waits_in, Some(link.round)) != Some(link.round) {
+            if state.waits_in.replace(link.round) != Some(link.round) {
                 link.waiting[usize::from(has_had_share)].push(cx.waker().clone());
             }
             return state.wait(cx);
