@@ -45,7 +45,7 @@ enum Event {
     Rejected(String),
 }
 
-/// The reasons for which a connection needs more than its sockets.
+/// The reasons for which a connection needs more than its socket and its channel.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Needs {
     /// A request waits, and no node is working on it.

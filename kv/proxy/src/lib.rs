@@ -4,7 +4,7 @@
 //!
 //! - [`choice`]: which node to use; [`relay`]: the state of one connection. Neither has sockets;
 //! - `shared`: what all connections share; `nodes`: watches the nodes' pulses;
-//! - `connection`: the sockets of one connection; `monitoring`: metrics and probes.
+//! - `connection`: one client's socket and channel; `monitoring`: metrics and probes.
 
 pub mod choice;
 mod connection;

@@ -23,8 +23,8 @@ use crate::relay::{Lane, MAX_HELD_BYTES};
 const MEMORY_BUDGET_BYTES: usize = 256 << 20;
 /// Maximum number of bytes of one read. All connections share one buffer of this size.
 const READ_BUFFER_BYTES: usize = 64 << 10;
-/// Time after which a socket fails if its node acknowledges nothing. Pulses come on another one, and
-/// so do not show that a firewall has forgotten the link.
+/// Time after which a socket fails if its node acknowledges nothing. Pulses use a socket of their
+/// own, so they go on even if a firewall has dropped the link's connection.
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which the files for TLS are read again.
 const TLS_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);

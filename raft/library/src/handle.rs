@@ -282,7 +282,8 @@ impl<A> Handle<A> {
     }
 
     /// Takes a snapshot (for an on-disk state machine, a checkpoint), and waits until it is
-    /// complete. The node also does this automatically as its log grows.
+    /// complete. The node also does this automatically as its log grows. A follower first compares
+    /// a state in memory with the leader's, so after recent writes it waits until there is a leader.
     ///
     /// # Errors
     /// Fails if nothing has been applied yet, the snapshot cannot be taken, or the node stops.
