@@ -203,6 +203,24 @@ impl Cluster {
         result
     }
 
+    /// Sends commands at once over the open connection, and returns their replies: fewer if it
+    /// breaks. The commands must not change the connection's state. Returns `None`, and sends
+    /// nothing, without a connection or during a transaction.
+    pub(crate) fn pipeline(&mut self, commands: &[Vec<&[u8]>]) -> Option<Vec<Reply>> {
+        let is_plain = self.transaction_state() == TransactionState::Nothing && !self.lost.0;
+        let mut client = self.client.take_if(|_| is_plain)?;
+        let replies = match client.send_all(commands) {
+            Ok(()) => Vec::from_iter(commands.iter().map_while(|_| client.receive().ok())),
+            Err(CallError::NotSent(_)) => return None,
+            Err(CallError::Unknown(_)) => Vec::new(),
+        };
+        match replies.len() == commands.len() {
+            true => self.client = Some(client),
+            false => self.switch_to_next_node(),
+        }
+        Some(replies)
+    }
+
     /// Like [`call`](Cluster::call), for a command that may block for the duration `wait`.
     pub(crate) fn call_blocking<W: AsRef<[u8]>>(
         &mut self,

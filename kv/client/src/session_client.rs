@@ -2,13 +2,16 @@
 //! If the connection is lost, the write is sent again with the same number, to the next address. A
 //! write must not get another number while it may still be applied under the first one.
 
+mod pipelines;
+
 use std::time::{Duration, Instant};
 
 use messages::Level;
 use servers::group::apply::sessions::WINDOW;
 use store::arguments::{self, Arguments};
-use store::rows;
+use store::rows::{self, Row};
 
+pub use self::pipelines::{MAX_PIPELINE, may_be_pipelined};
 use crate::cluster::{Cluster, ClusterError};
 use crate::{Reply, TRANSACTION_LOST, TransactionState};
 
@@ -77,17 +80,14 @@ impl SessionClient {
     /// If no address answers before anything was sent, or a connection breaks during a command that
     /// is not a write.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
-        let request = arguments::encode(words.iter().map(AsRef::as_ref));
         if let Some(wait) = crate::blocking_timeout(words)
             .filter(|_| self.cluster.transaction_state() != TransactionState::Queue)
         {
             // A blocking command does not block inside a session, so send it without one.
             return self.cluster.call_blocking(words, wait);
         }
-        let resolved = rows::resolve(Arguments::decode_unchecked(&request), Level::NEWEST);
-        let writes = resolved.is_ok_and(|(command, _)| command.is_write());
         if self.lacks_sessions
-            || !writes
+            || !command_of(words).is_some_and(Row::is_write)
             || self.cluster.transaction_state() == TransactionState::Queue
         {
             return self.cluster.call(words);
@@ -229,6 +229,12 @@ impl SessionClient {
         let more = self.cluster.addresses().len();
         (0..=more).map(move |attempt| attempt == more)
     }
+}
+
+/// Returns the store's description of a command, unless the store would refuse it.
+fn command_of<W: AsRef<[u8]>>(words: &[W]) -> Option<&'static Row> {
+    let request = arguments::encode(words.iter().map(AsRef::as_ref));
+    rows::resolve(Arguments::decode_unchecked(&request), Level::NEWEST).ok().map(|(row, _)| row)
 }
 
 fn is_uncertain(reply: &Reply) -> bool {

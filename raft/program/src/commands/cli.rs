@@ -2,11 +2,12 @@
 
 mod target;
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::iter;
 use std::path::PathBuf;
 
 use client::cluster::ClusterError;
-use client::session_client::SessionClient;
+use client::session_client::{MAX_PIPELINE, SessionClient, may_be_pipelined};
 use client::{Reply, render};
 use console::exit::{self, Failure};
 use console::print;
@@ -19,6 +20,12 @@ use crate::terminal::line_editor::{self, PromptHelper, PromptInput};
 const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits · keys * · info \
      raft\nquit or Ctrl-D exits, Ctrl-C clears the line; the arrow keys browse the history, Tab \
      completes.";
+
+/// Maximum number of bytes of stdin that are read ahead, and so about the largest pipeline.
+const READ_AHEAD_BYTES: usize = 32 << 10;
+
+/// The words of a line, or why it cannot be split into words.
+type Line = Result<Vec<Vec<u8>>, String>;
 
 /// Runs the subcommand.
 pub fn cli(mut options: options::Cli) -> anyhow::Result<()> {
@@ -92,15 +99,38 @@ fn print_messages(
 
 /// Runs every line of stdin. If one fails, the others still run, and the exit code is 1.
 fn run_stdin_lines(cluster: &mut SessionClient, format: ReplyFormat) -> anyhow::Result<()> {
-    let mut failed = false;
-    for line in io::stdin().lock().lines() {
-        match run_line(cluster, &line?, format)? {
-            LineOutcome::Succeeded => (),
-            LineOutcome::Failed => failed = true,
-            LineOutcome::Quit => break,
+    let (mut input, mut failed) = (BufReader::with_capacity(READ_AHEAD_BYTES, io::stdin()), false);
+    'input: while let Some(line) = input.by_ref().lines().next() {
+        let mut lines = vec![render::split_words(&line?)];
+        if let [Ok(first)] = &lines[..]
+            && may_be_pipelined(first)
+        {
+            let mut commands = vec![first.clone()];
+            commands.extend(iter::from_fn(|| take_pipelined(&mut input)).take(MAX_PIPELINE - 1));
+            let replies = cluster.pipeline(&commands);
+            replies.iter().try_for_each(|reply| format.print(reply))?;
+            failed |= replies.iter().any(|reply| matches!(reply, Reply::Error(_)));
+            lines = commands.drain(replies.len()..).map(Ok).collect();
+        }
+        for line in lines {
+            match run_line(cluster, line, format)? {
+                LineOutcome::Succeeded => (),
+                LineOutcome::Failed => failed = true,
+                LineOutcome::Quit => break 'input,
+            }
         }
     }
     if failed { Err(Failure::quiet(exit::FAILED).into()) } else { Ok(()) }
+}
+
+/// Takes the next line if it has already arrived, and may be pipelined. A program that writes one
+/// line at a time may be waiting for the last reply.
+fn take_pipelined(input: &mut BufReader<impl Read>) -> Option<Vec<Vec<u8>>> {
+    let end = input.buffer().iter().position(|byte| *byte == b'\n')? + 1;
+    let line = input.buffer()[..end].lines().next()?.ok()?;
+    let words = render::split_words(&line).ok().filter(|words| may_be_pipelined(words))?;
+    input.consume(end);
+    Some(words)
 }
 
 /// The outcome of running one input line.
@@ -114,10 +144,10 @@ enum LineOutcome {
 /// either.
 fn run_line(
     cluster: &mut SessionClient,
-    line: &str,
+    line: Line,
     format: ReplyFormat,
 ) -> anyhow::Result<LineOutcome> {
-    let words = match render::split_words(line) {
+    let words = match line {
         Ok(words) => words,
         Err(wrong) => {
             print_error(&wrong);
@@ -182,7 +212,7 @@ fn read_lines(
             print::line(HELP)?;
             continue;
         }
-        match run_line(cluster, &line, format) {
+        match run_line(cluster, render::split_words(&line), format) {
             Ok(LineOutcome::Quit) => return Ok(()),
             Ok(LineOutcome::Succeeded | LineOutcome::Failed) => (),
             // Keep the prompt open, since the nodes may come back or accept this client's login
