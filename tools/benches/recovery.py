@@ -1,4 +1,4 @@
-"""Times the procedures for disasters on a large dataset, and prints a table.
+"""Times backups, imports, catch-up and the procedures for disasters on a large dataset, and prints a table.
 Needs redis-benchmark, 8 GiB of memory, and 25 GiB of disk space under /var/tmp.
 """
 
@@ -7,7 +7,6 @@ import functools
 import json
 import os
 import shutil
-import signal
 import statistics
 import subprocess
 import time
@@ -17,9 +16,12 @@ from pathlib import Path
 
 from launcher import Connection, Launcher, Server, output, release_build, until
 
+# Nodes free memory and files in the background, which must not count for the next measurement.
+SETTLING_SECONDS = 2
+
 
 def wait_until(holds: Callable[[], bool]) -> None:
-    until(holds, timeout=600, interval=0.05)
+    until(holds, timeout=600, interval=0.02)
 
 
 def timed(*words: object, variables: dict[str, str] | None = None) -> float:
@@ -54,7 +56,7 @@ def prepare(launcher: Launcher, names: str) -> dict[str, Server]:
     return nodes
 
 
-def take_over(program: str, keys: int) -> list[float]:
+def take_over(program: str, keys: int, size: int) -> list[float]:
     """Loses the only voter. Returns the seconds until the first standby serves, and until the command is done."""
     with Launcher(program) as launcher:
         nodes = prepare(launcher, "adef")
@@ -67,7 +69,7 @@ def take_over(program: str, keys: int) -> list[float]:
             return list(lags.values()) == [0, 0, 0]
 
         wait_until(have_caught_up)
-        count = fill(nodes["a"].port, keys, 1024)
+        count = fill(nodes["a"].port, keys, size)
         wait_until(have_caught_up)
         for name in "def":
             timed(
@@ -93,8 +95,10 @@ def take_over(program: str, keys: int) -> list[float]:
 
 
 def compare_takeovers(options: argparse.Namespace) -> None:
-    programs, keys = (options.old, options.new), options.keys or 1_000_000
-    rounds = [[take_over(program, keys) for program in programs] for _ in range(options.rounds)]
+    rounds = [
+        [take_over(it, options.keys, options.size) for it in (options.old, options.new)]
+        for _ in range(options.rounds)
+    ]
     print("| a forced takeover | old | new |\n|---|---:|---:|")
     for place, name in enumerate(["until the founder serves", "until all three vote"]):
         old, new = (
@@ -103,167 +107,114 @@ def compare_takeovers(options: argparse.Namespace) -> None:
         print(f"| {name} | {old:.1f} s | {new:.1f} s |")
 
 
-def has_keys(node: Server, count: int) -> bool:
-    return int(node.connect().text("DBSIZE")) >= count
-
-
-def time_backups(program: str, keys: int, rounds: int) -> dict[str, float]:
-    """Returns the median seconds of each command on an idle cluster of three nodes."""
-    times: dict[str, list[float]] = {}
-    has_drills = "--drill" in output(program, "restore", "--help")
-    with Launcher(program) as launcher:
-        leader, place, data = (
-            launcher.cluster().start(),
-            launcher.directory / "backups",
-            launcher.directory / "restored",
-        )
-        count, at = fill(leader.port, keys, 250), ("--at", f"127.0.0.1:{leader.port}")
-        place.mkdir()
-
-        def measure(name: str, *words: object) -> None:
-            # An unchanged state needs no new snapshot or digest.
-            Connection(leader.port).text("SET key:changed 1")
-            times.setdefault(name, []).append(timed(program, *words))
-
-        for _ in range(rounds):
-            measure("`raft verify`", "verify", *at)
-            measure("`raft backup`", "backup", "--to", place, "--keep", 1, *at)
-            if has_drills:
-                measure("`raft restore --drill`", "restore", place, "--drill", *at)
-            measure(
-                "`raft restore`, and a start", "restore", next(place.glob("*.raft")), "--data", data
-            )
-            port = launcher.port()
-            listen = {"RAFT_CLIENT_LISTEN": f"127.0.0.1:{port}"}
-            node = launcher.node(
-                Server("restored", port, environment=listen), "--standalone", "--data", data
-            )
-            begun = time.monotonic()
-            node.start()
-            wait_until(functools.partial(has_keys, node, int(count)))
-            times["`raft restore`, and a start"][-1] += time.monotonic() - begun
-            node.kill()
-            shutil.rmtree(data)
-    return {name: statistics.median(each) for name, each in times.items()}
-
-
-def compare_backups(options: argparse.Namespace) -> None:
-    old, new = (
-        time_backups(it, options.keys or 2_000_000, options.rounds)
-        for it in (options.old, options.new)
-    )
-    print("| | old | new |\n|---|---:|---:|")
-    for name, seconds in new.items():
-        print(f"| {name} | {f'{old[name]:.1f} s' if name in old else ''} | {seconds:.1f} s |")
-
-
 class ThreeHosts:
-    """Three nodes with one list of members, on which the manual's procedures run."""
+    """Three filled nodes with one list of members, on which the manual's procedures run."""
 
-    def __init__(self, launcher: Launcher) -> None:
-        self.launcher, self.commands = launcher, 0
-        self.nodes = prepare(launcher, "abc")
+    def __init__(self, launcher: Launcher, keys: int, size: int) -> None:
+        self.launcher, self.nodes = launcher, prepare(launcher, "abc")
+        for node in self.nodes.values():
+            node.start()
+        wait_until(lambda: self.serves("a", "0"))
+        self.count = fill(self.nodes["a"].port, keys, size)
 
-    def run(self, name: str, *words: object) -> None:
-        self.commands += 1
-        output(self.launcher.raft, *words, variables=self.nodes[name].environment, check=True)
+    def run(self, *words: object) -> None:
+        output(self.launcher.raft, *words, variables=self.nodes["a"].environment, check=True)
 
-    def restore_host_by_host(self, file: Path) -> None:
-        """Works on all hosts at the same time, which is the fastest way to follow that procedure."""
+    def serves(self, name: str, count: str) -> bool:
+        """A node that has not applied anything would forward the read to the leader."""
+        connection = self.nodes[name].connect()
+        return connection.info("raft_applied_index") != "0" and connection.text("DBSIZE") == count
 
-        def restore(name: str) -> None:
-            if self.nodes[name].processes:
-                self.nodes[name].kill(signal.SIGTERM)
-                self.commands += 1
-            self.run(name, "restore", file)
-            self.nodes[name].start()
-            self.commands += 1
+    def status(self) -> dict[str, object]:
+        return dict(json.loads(self.nodes["a"].connect().text("RAFT.STATUS")))
 
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(restore, self.nodes))
+    def lose_disk(self, name: str) -> None:
+        self.nodes[name].kill()
+        shutil.rmtree(self.launcher.directory / name)
 
-    def time_until_served(self, count: str, procedure: Callable[[], None]) -> tuple[int, float]:
-        """Returns the number of commands, and the seconds from the first until a node has this many keys."""
+    def time(self, procedure: Callable[[], None], has_ended: Callable[[], bool] | None) -> float:
+        """Returns the seconds until `has_ended` holds, or without it until the procedure returns."""
+        time.sleep(SETTLING_SECONDS)
         os.sync()
-        self.commands, begun = 0, time.monotonic()
+        begun = time.monotonic()
         with ThreadPoolExecutor() as pool:
             running = pool.submit(procedure)
-            wait_until(lambda: self.nodes["a"].connect().text("DBSIZE") == count)
+            if has_ended:
+                wait_until(has_ended)
+            else:
+                running.result()
             seconds = time.monotonic() - begun
             running.result()
-        wait_until(lambda: all(it.connect().text("DBSIZE") == count for it in self.nodes.values()))
-        return self.commands, seconds
+        return seconds
 
 
-def time_disasters(program: str, keys: int) -> list[tuple[int, float]]:
-    """Restores a backup, and then recovers from two lost disks, in the way that this version's manual gives."""
-    has_one_command = "--cluster" in output(program, "restore", "--help")
-    with Launcher(program) as launcher:
-        hosts, backup, recovered = (
-            ThreeHosts(launcher),
-            launcher.directory / "monday.raft",
-            launcher.directory / "recovered.raft",
-        )
-        for name in "abc":
-            hosts.nodes[name].start()
-        wait_until(lambda: hosts.nodes["a"].connect().text("DBSIZE") == "0")
-        count = fill(hosts.nodes["a"].port, keys, 250)
-        hosts.run("a", "backup", backup)
-        hosts.nodes["a"].connect().text("SET key:wrong 1")
+def time_bulk_work(program: str, keys: int, size: int) -> dict[str, float]:
+    with Launcher(program) as kept:
+        backup, rdb = kept.directory / "monday.raft", kept.directory / "monday.rdb"
+        with Launcher(program) as launcher:
+            hosts = ThreeHosts(launcher, keys, size)
+            count = hosts.count
 
-        def restore() -> None:
-            if has_one_command:
-                hosts.run("a", "restore", backup, "--cluster", "--yes")
-            else:
-                hosts.restore_host_by_host(backup)
+            def back_up() -> None:
+                # Without a change, the node would send the snapshot that it has taken while idle.
+                hosts.nodes["a"].connect().send(["SET key:changed 1", "DEL key:changed"])
+                hosts.run("backup", backup)
 
-        def recover() -> None:
-            if has_one_command:
-                hosts.run("a", "recover", "--yes")
-            else:
-                hosts.nodes["a"].kill(signal.SIGTERM)
-                hosts.commands += 1
-                hosts.run("a", "recover", "--from", launcher.directory / "a", "--save", recovered)
-                hosts.restore_host_by_host(recovered)
-
-        restored = hosts.time_until_served(count, restore)
-        for name in "bc":
-            hosts.nodes[name].kill()
-            shutil.rmtree(launcher.directory / name)
-            if has_one_command:
-                hosts.nodes[name].start()
-        wait_until(
-            lambda: not json.loads(hosts.nodes["a"].connect().text("RAFT.STATUS")).get("leader")
-        )
-        return [restored, hosts.time_until_served(count, recover)]
+            seconds = {"`backup`": hosts.time(back_up, None)}
+            hosts.run("backup", rdb, "--format", "rdb")
+        # The cluster that wrote the files would get its keys in the order of its own hash table.
+        with Launcher(program) as launcher:
+            return seconds | time_loading(ThreeHosts(launcher, keys, size), backup, rdb, count)
 
 
-def compare_disasters(options: argparse.Namespace) -> None:
-    programs, keys = (options.old, options.new), options.keys or 1_000_000
+def time_loading(hosts: ThreeHosts, backup: Path, rdb: Path, count: str) -> dict[str, float]:
+    seconds, first = {}, hosts.nodes["a"]
+
+    def measure(name: str, procedure: Callable[[], None], until_served_by: str = "") -> None:
+        has_ended = functools.partial(hosts.serves, until_served_by, count)
+        seconds[name] = hosts.time(procedure, has_ended if until_served_by else None)
+        wait_until(lambda: all(hosts.serves(each, count) for each in hosts.nodes))
+
+    for name, file in [("a backup", backup), ("an RDB file", rdb)]:
+        words = "import", file, "--replace", "--at", first.address
+        measure(f"`import --replace` of {name}", functools.partial(hosts.run, *words))
+    for node in hosts.nodes.values():
+        hosts.run("snapshot", "--at", node.address)
+    follower = "b" if hosts.status()["leader"] != "b" else "c"
+    hosts.lose_disk(follower)
+    measure("catch-up of an empty node", hosts.nodes[follower].start, follower)
+    first.connect().text("SET key:wrong 1")
+    measure("`restore --cluster`", lambda: hosts.run("restore", backup, "--cluster", "--yes"), "a")
+    for name in "bc":
+        hosts.lose_disk(name)
+    for name in "bc":
+        hosts.nodes[name].start()
+    wait_until(lambda: not hosts.status().get("leader"))
+    measure("`recover` from two lost disks", lambda: hosts.run("recover", "--yes"), "a")
+    return seconds
+
+
+def compare_bulk_work(options: argparse.Namespace) -> None:
     rounds = [
-        [time_disasters(program, keys) for program in programs] for _ in range(options.rounds)
+        [time_bulk_work(it, options.keys, options.size) for it in (options.old, options.new)]
+        for _ in range(options.rounds)
     ]
-    print("| until clients are served | old | new |\n|---|---:|---:|")
-    for place, name in enumerate(["a restore", "a lost quorum"]):
-        results = ([each[place] for each in of_program] for of_program in zip(*rounds))
-        old, new = (
-            f"{statistics.median(time for _, time in it):.1f} s, {it[0][0]} commands"
-            for it in results
-        )
-        print(f"| {name} | {old} | {new} |")
+    print("| work | old | new | ratio |\n| -- | -: | -: | -- |")
+    for name in rounds[0][0]:
+        old, new = (statistics.median(each[name] for each in it) for it in zip(*rounds))
+        ratios = sorted(new[name] / old[name] for old, new in rounds)
+        spread = f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}–{ratios[-1]:.2f})"
+        print(f"| {name} | {old:.1f} s | {new:.1f} s | {spread} |")
 
 
 def main() -> None:
-    figures = {
-        "takeover": compare_takeovers,
-        "backups": compare_backups,
-        "disasters": compare_disasters,
-    }
+    figures = {"bulk": compare_bulk_work, "takeover": compare_takeovers}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("old", type=release_build)
     parser.add_argument("new", type=release_build)
     parser.add_argument("figure", choices=list(figures))
-    parser.add_argument("--keys", type=int, help="by default, a million, or two for backups")
+    parser.add_argument("--keys", type=int, default=1_000_000, help="number of keys")
+    parser.add_argument("--size", type=int, default=250, help="bytes of a value")
     parser.add_argument("--rounds", type=int, default=3, help="number of measurements")
     options = parser.parse_args()
     figures[options.figure](options)

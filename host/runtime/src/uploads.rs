@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use admin::protocol::report;
 use console::exit::Failure;
-use servers::storage;
+use servers::{os, storage};
 use succession::{Stage, TakeoverState};
 
 /// Begins the name of a verified backup. As a hidden file, it prevents no bootstrap.
@@ -55,7 +55,9 @@ pub(crate) fn write(data: &Path, state: u64, offset: u64, bytes: &[u8]) -> io::R
     if offset > file.metadata()?.len() {
         return Err(io::Error::other("an earlier part is missing"));
     }
-    file.write_all_at(bytes, offset)
+    file.write_all_at(bytes, offset)?;
+    os::start_writeback(&file, offset, bytes.len() as u64); // shortens the sync at the end
+    Ok(())
 }
 
 /// Makes a complete backup durable, and gives it its name if it holds the state. Blocks.

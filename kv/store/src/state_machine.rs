@@ -10,7 +10,7 @@ pub mod export;
 pub mod lane_commands;
 pub mod memory_commands;
 pub mod parameter_commands;
-mod prefetch;
+pub(crate) mod prefetch;
 mod profiling;
 pub mod rdb_loading;
 mod requests;
@@ -138,7 +138,7 @@ impl StateMachine for Store {
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
-        snapshot::read(self, chunk).ok_or(Unreadable("a chunk of a store"))
+        snapshot::read(self, chunk).ok_or(snapshot::UNREADABLE)
     }
 
     /// Visits every pair.

@@ -113,7 +113,7 @@ pub fn restore_snapshot<M: StateMachine, D: Disk>(
     };
     match done {
         Ok(()) => {
-            info!("restored a snapshot up to {}, {} bytes", whole.meta.position, whole.size);
+            log_restored(whole);
             Ok(Some(replicated))
         }
         Err(OpenError::Io(error)) if !error.is_unreadable() => Err(error),
@@ -122,4 +122,8 @@ pub fn restore_snapshot<M: StateMachine, D: Disk>(
             Ok(None)
         }
     }
+}
+
+pub(super) fn log_restored(whole: &Whole) {
+    info!("restored a snapshot up to {}, {} bytes", whole.meta.position, whole.size);
 }

@@ -14,11 +14,12 @@ use std::time::Duration;
 use messages::SnapshotMeta;
 use states::{Micros, Time};
 
+use crate::background::early_restore::{self, Arrival, EarlyRestore};
 use crate::background::pinned_snapshots::PartRequest;
 use crate::background::snapshot_pacing::{
     CheckPacer, FAR_BEHIND, ForegroundLoad, MAX_COUNTED_WAIT, Pacer,
 };
-use crate::background::tasks::{digest, perform, restore_snapshot};
+use crate::background::tasks::{digest, log_restored, perform, restore_snapshot};
 use crate::group::background::SelfCheckTask;
 use crate::group::background::{BackgroundEvent, BackgroundTask};
 use crate::group::deploys::self_check::Rebuilt;
@@ -63,6 +64,8 @@ enum Assignment<M> {
     /// A machine, and the function that drops it.
     Free(M, fn(M)),
     Restore(Whole, ReplicatedState<M>),
+    /// The first part of a snapshot, and the state into which the snapshot is restored as it arrives.
+    RestoreEarly(BackgroundTask, ReplicatedState<M>, Arc<Arrival>),
     SelfCheck(Box<SelfCheckTask>, ReplicatedState<M>),
     Read(PartRequest),
     Survey(RetentionInputs),
@@ -77,6 +80,7 @@ pub struct Worker<M> {
     copies: Arc<()>,
     /// See [`NodeSettings::is_guest`](crate::node::start::NodeSettings::is_guest).
     pub(crate) is_guest: bool,
+    early_restore: Option<Arc<Arrival>>,
     interrupt: Interrupt,
     thread: Option<JoinHandle<()>>,
 }
@@ -106,6 +110,7 @@ impl<M: StateMachine + 'static> Worker<M> {
             demand: Arc::clone(&demand),
             queued: VecDeque::new(),
             copy: None,
+            early_restore: None,
             wake: Arc::new(wake),
             checks: Arc::default(),
             checkers: Threads::default(),
@@ -113,7 +118,8 @@ impl<M: StateMachine + 'static> Worker<M> {
         };
         let thread = spawn_when_possible(|| thread_for::<M>("background"), move || worker.run());
         let (assignments, thread) = (Some(assignments), Some(thread));
-        Worker { assignments, results, demand, copies, is_guest: false, interrupt, thread }
+        let (is_guest, early_restore) = (false, None);
+        Worker { assignments, results, demand, copies, is_guest, early_restore, interrupt, thread }
     }
 
     /// Returns the load figures that determine the thread's pace.
@@ -133,9 +139,20 @@ impl<M: StateMachine + 'static> Worker<M> {
     }
 
     /// Queues a task. `fresh` creates the state into which a snapshot is restored, and is only
-    /// called for that.
-    pub fn submit(&self, task: BackgroundTask, fresh: impl FnOnce() -> ReplicatedState<M>) {
+    /// called for that. If the node `has_room`, a large snapshot is restored while it arrives.
+    pub fn submit(
+        &mut self,
+        task: BackgroundTask,
+        fresh: impl FnOnce() -> ReplicatedState<M>,
+        has_room: bool,
+    ) {
         let assignment = match task {
+            BackgroundTask::Store { ref part, .. }
+                if has_room && early_restore::begins_at(part) =>
+            {
+                let arrival = Arc::clone(self.early_restore.insert(Arc::default()));
+                Assignment::RestoreEarly(task, fresh(), arrival)
+            }
             BackgroundTask::Restore(whole) => Assignment::Restore(whole, fresh()),
             BackgroundTask::SelfCheck(task) => Assignment::SelfCheck(task, fresh()),
             BackgroundTask::Take { .. }
@@ -146,6 +163,13 @@ impl<M: StateMachine + 'static> Worker<M> {
             other => Assignment::BackgroundTask(other, None),
         };
         self.assign(assignment);
+    }
+
+    /// Gives up restoring a snapshot that is arriving, if there is one and `must_cancel` says so.
+    pub fn cancel_early_restore_if(&mut self, must_cancel: impl FnOnce() -> bool) {
+        if let Some(arrival) = self.early_restore.take_if(|_| must_cancel()) {
+            arrival.cancel();
+        }
     }
 
     /// Queues a request for a part of a snapshot.
@@ -200,6 +224,7 @@ struct WorkerThread<M, D, W> {
     queued: VecDeque<Assignment<M>>,
     /// The clone of [`Worker::copies`] for the snapshot that is being taken.
     copy: Option<Arc<()>>,
+    early_restore: Option<EarlyRestore<M>>,
     wake: Arc<W>,
     /// Number of digests that were begun. Checks on other threads give up when this is gone.
     checks: Arc<AtomicU64>,
@@ -284,6 +309,11 @@ where
         match assignment {
             Assignment::BackgroundTask(task, copy) => self.perform(task, copy)?,
             Assignment::Restore(whole, fresh) => self.restore(&whole, fresh)?,
+            Assignment::RestoreEarly(first_part, fresh, arrival) => {
+                self.early_restore = None;
+                self.perform(first_part, None)?;
+                self.early_restore = EarlyRestore::begin(&self.snapshot_files, fresh, arrival);
+            }
             Assignment::SelfCheck(task, fresh) => {
                 let rebuilt = task.run(&self.snapshot_files, fresh);
                 self.report(WorkerReport::SelfChecked(rebuilt.map(Box::new)));
@@ -355,9 +385,12 @@ where
             }
             task => {
                 self.copy = copy.or(self.copy.take());
-                if let Some(told) = perform(&mut self.snapshot_files, task)? {
-                    self.report(WorkerReport::Event(told));
+                if let BackgroundTask::Discard(whole) = &task {
+                    self.early_restore.take_if(|early| early.name == whole.name);
                 }
+                let event = perform(&mut self.snapshot_files, task)?;
+                self.early_restore.take_if(|it| !it.advance(&self.snapshot_files, event.as_ref()));
+                event.into_iter().for_each(|event| self.report(WorkerReport::Event(event)));
             }
         }
         Ok(())
@@ -390,6 +423,11 @@ where
     }
 
     fn restore(&mut self, whole: &Whole, fresh: ReplicatedState<M>) -> Result<(), WalError> {
+        if let Some(state) = self.early_restore.take().and_then(|early| early.finish(&whole.name)) {
+            log_restored(whole);
+            self.report(WorkerReport::Restored(whole.meta.clone(), Some(state)));
+            return Ok(());
+        }
         // An allocator gives the memory of a thread to other threads only when that thread has
         // ended.
         let files = &mut self.snapshot_files;

@@ -332,8 +332,11 @@ impl<M: StateMachine> Server<M> {
 
     /// Prepares for a shutdown by starting a leadership transfer if this node is the leader. The
     /// node keeps serving requests until
-    /// [`stop_accepting_requests`](Server::stop_accepting_requests). Repeated calls do nothing.
+    /// [`stop_accepting_requests`](Server::stop_accepting_requests). May be called repeatedly.
     pub fn prepare_for_shutdown(&mut self) {
+        if self.settings.is_detached {
+            self.time_out_all_clients(); // no peer will answer
+        }
         if !std::mem::replace(&mut self.admin.is_retiring, true)
             && self.state().role() == Role::Leader
         {
@@ -360,13 +363,15 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether the server has no work in flight and can shut down: no request is pending,
     /// no large reply is being sent to a peer, no leadership transfer from this node is in
-    /// progress or due, and no handshake message is waiting to be sent.
+    /// progress or due, and no handshake message is waiting to be sent. A detached node could
+    /// finish none of these.
     pub fn is_drained(&self) -> bool {
-        self.requests.pending.count() == 0
-            && self.requests.long_replies.count() == 0
-            && !(self.state().role() == Role::Leader && self.admin.requests.has_transfer())
-            && self.choose_leader(None) == Choice::Stay
-            && !self.health.handshake.has_more()
+        self.settings.is_detached
+            || (self.requests.pending.count() == 0
+                && self.requests.long_replies.count() == 0
+                && !(self.state().role() == Role::Leader && self.admin.requests.has_transfer())
+                && self.choose_leader(None) == Choice::Stay
+                && !self.health.handshake.has_more())
     }
 
     /// Fails every pending client request as if it had timed out.

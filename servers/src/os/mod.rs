@@ -127,12 +127,18 @@ pub(crate) fn allocate(file: impl AsFd, offset: u64, length: u64) -> io::Result<
     Ok(rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), offset, length)?)
 }
 
-/// Advises the system to drop the beginning of a file from the page cache.
-pub(crate) fn uncache(file: impl AsFd, length: NonZeroU64) {
+/// Advises the system to drop a range of a file from the page cache.
+pub(crate) fn uncache(file: impl AsFd, offset: u64, length: NonZeroU64) {
     #[cfg(target_os = "linux")]
     if is_linux() {
-        let _ = rustix::fs::fadvise(file, 0, Some(length), rustix::fs::Advice::DontNeed);
+        let _ = rustix::fs::fadvise(file, offset, Some(length), rustix::fs::Advice::DontNeed);
     }
+}
+
+/// Advises the system to send a range that was just written to the disk, and does not wait for that.
+pub fn start_writeback(file: impl AsFd, offset: u64, length: u64) {
+    // Linux cannot drop dirty pages, and starts to write them instead.
+    NonZeroU64::new(length).into_iter().for_each(|length| uncache(&file, offset, length));
 }
 
 /// Asks the file system to overwrite a file in place, which is only possible while the file is

@@ -368,6 +368,11 @@ impl<D: Disk> SnapshotFiles<D> {
         self.check_received()
     }
 
+    /// Returns the name of the file that is being received.
+    pub(crate) fn received_name(&self) -> Option<&str> {
+        self.receiving.as_ref().map(|(_, draft)| &*draft.name)
+    }
+
     /// Verifies a received file that has its full size. Returns it if it is intact.
     fn check_received(&mut self) -> Result<Stored, WalError> {
         let (from, draft) = self.receiving.take().expect("it was received");

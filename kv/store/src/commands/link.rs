@@ -3,6 +3,7 @@
 
 pub mod replicated_commands;
 
+use machine::MAX_PREFETCH;
 use messages::Level;
 
 use crate::capacity::parse_decimal;
@@ -21,6 +22,7 @@ use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scope::DATABASES;
 use crate::scripts::libraries::Libraries;
+use crate::state_machine::prefetch;
 
 pub const COMMANDS: &[Row] = &[container("raft.link", TENTH, &[ADMIN], SUBCOMMANDS)];
 
@@ -277,8 +279,17 @@ fn run_complete_commands(
     find: CommandLookup,
 ) -> Result<usize> {
     let (mut runner, mut rest) = (replicated_commands::Runner::new(store, find), bytes);
-    let mut remaining = rest;
+    let (mut remaining, mut upcoming) = (rest, rest);
     while let Some(command) = take_argument(&mut remaining) {
+        if upcoming.len() >= rest.len() {
+            let requests = [(); MAX_PREFETCH].map(|()| {
+                let mut after = upcoming;
+                let request = take_argument(&mut after).and_then(|command| command.get(1..));
+                upcoming = request.map_or(&[], |_| after);
+                request.unwrap_or_default()
+            });
+            prefetch::first_keys(store.view(), &requests);
+        }
         let [database @ 0..DATABASES, request @ ..] = command else {
             return Err(Error::over_limit(DAMAGED));
         };

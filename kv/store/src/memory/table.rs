@@ -164,6 +164,37 @@ impl<T> Table<T> {
         }
     }
 
+    /// Like [`freeze`](Table::freeze), but yields what `visit` returns for each element, and so
+    /// copies none. `prefetch` gets each element a little earlier.
+    pub fn freeze_map<U, P: Fn(&T) + Copy, V: Fn(&T) -> U + Copy>(
+        &mut self,
+        prefetch: P,
+        visit: V,
+    ) -> impl Iterator<Item = U> + use<T, U, P, V> {
+        let groups = Vec::from_iter(self.groups.iter_mut().map(Group::share));
+        groups.into_iter().flat_map(move |buckets| {
+            let (mut number, mut slot) = (0, 0);
+            std::iter::from_fn(move || {
+                loop {
+                    if slot == 0 {
+                        buckets
+                            .get(number + 1)
+                            .into_iter()
+                            .flat_map(Bucket::iter)
+                            .for_each(prefetch);
+                    }
+                    match buckets.get(number)?.next_from(slot) {
+                        Some((at, element)) => {
+                            slot = at + 1;
+                            return Some(visit(element));
+                        }
+                        None => (number, slot) = (number + 1, 0),
+                    }
+                }
+            })
+        })
+    }
+
     /// Returns the number of the bucket for a hash.
     #[inline]
     fn bucket_index(&self, hash: u64) -> usize {

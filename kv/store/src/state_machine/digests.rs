@@ -6,11 +6,12 @@ use std::iter;
 use machine::DigestSteps;
 
 use crate::keyspace::database::{AccessRecord, Database};
+use crate::keyspace::pair::Pair;
 use crate::keyspace::state::Replicated;
 use crate::keyspace::store::Store;
 use crate::memory::hasher::{self, fold};
 use crate::protocol::scope::DATABASES;
-use crate::state_machine::event_commands;
+use crate::state_machine::{event_commands, prefetch};
 
 /// Size of the pairs that one step of a deep digest visits, in bytes.
 const BYTES_PER_STEP: usize = 1 << 20;
@@ -27,7 +28,8 @@ pub fn deep(store: &mut Store) -> DigestSteps {
         combine_with_other_state(store, sum_of_databases(store, |database| database.swap_revision));
     let changes = store.state.feed.freeze().map(|block| (block.digest(), block.size()));
     let databases = store.state.databases.iter_mut().zip(0..).map(|(database, number)| {
-        let pairs = database.pairs.freeze().map(|pair| (pair.digest(), pair.memory()));
+        let prefetch = |pair: &Pair| prefetch::values(iter::once(pair));
+        let pairs = database.pairs.freeze_map(prefetch, |pair| (pair.digest(), pair.memory()));
         let access_records = database
             .access_records
             .freeze()

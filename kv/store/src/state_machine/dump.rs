@@ -25,7 +25,7 @@ const CHUNK: usize = 512 << 10;
 /// If `out` fails.
 pub fn write(store: &Store, out: &mut impl Write) -> io::Result<usize> {
     let (mut request, mut selected) = (Vec::new(), 0);
-    all_requests(store, &mut |database, words| {
+    requests_for(store, keys(store), &mut |database, words| {
         request.clear();
         if std::mem::replace(&mut selected, database) != database {
             reply::request(&mut request, &[b"SELECT", database.to_string().as_bytes()]);
@@ -35,13 +35,27 @@ pub fn write(store: &Store, out: &mut impl Write) -> io::Result<usize> {
     })
 }
 
-/// Like [`write()`], but passes each request to `put`, with the number of its database.
+/// Like [`write()`], but passes each request to `put`, with the number of its database. The keys
+/// of a database come in arbitrary order, since sorting them would take most of the time.
 pub fn all_requests<E>(
     store: &Store,
     put: &mut impl FnMut(u8, &[&[u8]]) -> Result<(), E>,
 ) -> Result<usize, E> {
+    let now = store.state.now;
+    let keys = store.state.databases.iter().zip(0..).flat_map(|(all, database)| {
+        let live = all.pairs.iter().filter(move |pair| !pair.is_expired(now));
+        live.map(move |pair| Key { database, pair, now })
+    });
+    requests_for(store, keys, put)
+}
+
+fn requests_for<'a, E>(
+    store: &Store,
+    keys: impl Iterator<Item = Key<'a>>,
+    put: &mut impl FnMut(u8, &[&[u8]]) -> Result<(), E>,
+) -> Result<usize, E> {
     let (mut count, mut database) = (0, 0);
-    for key in keys(store) {
+    for key in keys {
         (count, database) = (count + 1, key.database);
         let mut result = Ok(());
         requests(key.pair, key.now, &mut |words| {

@@ -4,7 +4,7 @@
 
 use std::iter::Peekable;
 
-use machine::Chunks;
+use machine::{Chunks, Unreadable};
 use messages::LogTime;
 
 use crate::backlog::{self, Backlog};
@@ -48,6 +48,9 @@ const LAYOUT: &[u8] = b"layout";
 /// Marks a chunk of access records, from level 10 on. After the mark and the database, each record
 /// has its hash, its revision, and its minute and count in one number.
 const ACCESS_RECORDS: &[u8] = b"touches";
+
+/// The error for a chunk that is invalid.
+pub const UNREADABLE: Unreadable = Unreadable("a chunk of a store");
 
 /// The chunks of a store's snapshot.
 pub struct StoreChunks {
@@ -217,18 +220,44 @@ fn encode(head: &[&[u8]], records: &[(&Pair, Record)]) -> Vec<u8> {
 
 /// Returns whether a chunk holds keys or their access records. Such chunks come after all others.
 pub fn is_key_chunk(chunk: &[u8]) -> bool {
-    Arguments::decode(chunk)
-        .is_some_and(|mut parts| [PAIRS, TAGGED, ACCESS_RECORDS].contains(&parts.shift()))
+    [PAIRS, TAGGED, ACCESS_RECORDS].contains(&Arguments::decode_unchecked(chunk).shift())
 }
 
 /// Returns the key of a chunk that may continue a value of the chunk before.
 pub fn first_tagged_key(chunk: &[u8]) -> Option<&[u8]> {
-    let mut parts = Arguments::decode(chunk)?;
+    let mut parts = Arguments::decode_unchecked(chunk);
     (parts.shift() == TAGGED).then(|| parts.nth(1))?
+}
+
+/// A key that holds a string.
+pub struct StringRecord<'a> {
+    pub key: &'a [u8],
+    pub string: &'a [u8],
+    pub version: u64,
+    pub deadline: Option<Deadline>,
 }
 
 /// Restores a chunk into `store`; `None` if the chunk is invalid.
 pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
+    read_with(store, chunk, |store, StringRecord { key, string, version, deadline }| {
+        at_revision(store, version, |store| {
+            store.write(key, Some(string), |pair| pair.set_deadline(deadline));
+        });
+    })
+}
+
+/// Like [`read`], but passes strings to `put`, while their database is selected.
+pub fn read_with(
+    store: &mut Store,
+    chunk: &[u8],
+    mut put: impl FnMut(&mut Store, StringRecord),
+) -> Option<()> {
+    let read_pair = |store: &mut Store, key: &[u8], parts: &mut Arguments| {
+        let (string, version) = (parts.shift(), number(parts.shift())?);
+        let deadline = deadline(store, parts.shift())?;
+        put(store, StringRecord { key, string, version, deadline });
+        Some(())
+    };
     let mut parts = Arguments::decode(chunk)?;
     match (parts.shift(), parts.len()) {
         (FIRST, count @ (3 | 5)) => {
@@ -282,7 +311,7 @@ fn read_keys(
     store: &mut Store,
     database: &[u8],
     mut parts: Arguments,
-    read: fn(&mut Store, &[u8], &mut Arguments) -> Option<()>,
+    mut read: impl FnMut(&mut Store, &[u8], &mut Arguments) -> Option<()>,
 ) -> Option<()> {
     let &[database @ 0..DATABASES] = database else { return None };
     while let Some(key) = parts.next() {
@@ -291,49 +320,35 @@ fn read_keys(
     Some(())
 }
 
-fn read_pair(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Option<()> {
-    let string = parts.shift();
-    with_version(store, parts, |store, deadline| {
-        store.write(key, Some(string), |pair| pair.set_deadline(deadline));
-        Some(())
-    })
-}
-
 fn read_tagged(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Option<()> {
     let (tag, bytes) = (parts.shift().try_into().ok()?, parts.shift());
-    with_version(store, parts, |store, deadline| {
-        let mut read = None;
+    let (version, deadline) = (number(parts.shift())?, deadline(store, parts.shift())?);
+    let mut read = None;
+    at_revision(store, version, |store| {
         store.change(key, |pair| {
             let value = Value::of_record(key, tag, bytes, pair.take_non_string());
             read = value.map(|value| *pair = Pair::from_value(value, deadline));
         });
-        read
-    })
+    });
+    read
 }
 
-/// Decodes a key's version and deadline, and runs `write` with the store's revision set to that
-/// version.
-fn with_version(
-    store: &mut Store,
-    parts: &mut Arguments,
-    write: impl FnOnce(&mut Store, Option<Deadline>) -> Option<()>,
-) -> Option<()> {
-    let version = number(parts.shift())?;
-    let deadline = match parts.shift() {
-        [] => None,
-        bytes => Some(deadline(store, number(bytes)?)?),
-    };
-    let last = std::mem::replace(&mut store.state.revision, version);
-    let written = write(store, deadline);
+/// Runs `write` at another revision, which becomes the version of the keys that it changes.
+fn at_revision(store: &mut Store, revision: u64, write: impl FnOnce(&mut Store)) {
+    let last = std::mem::replace(&mut store.state.revision, revision);
+    write(store);
     store.state.revision = last;
-    written
 }
 
-/// Decodes a deadline. Only in a log that records wall clocks can a deadline refer to them.
-fn deadline(store: &Store, number: u64) -> Option<Deadline> {
-    let deadline = Deadline::of_number(number)?;
+/// Decodes a deadline, which is empty if the key has none. Only in a log that records wall clocks
+/// can a deadline refer to them.
+fn deadline(store: &Store, bytes: &[u8]) -> Option<Option<Deadline>> {
+    if bytes.is_empty() {
+        return Some(None);
+    }
+    let deadline = Deadline::of_number(number(bytes)?)?;
     let known = [TimeBase::Log, store.state.now.absolute_time_base()];
-    known.contains(&deadline.moment().scale).then_some(deadline)
+    known.contains(&deadline.moment().scale).then_some(Some(deadline))
 }
 
 fn number(bytes: &[u8]) -> Option<u64> {

@@ -1,14 +1,15 @@
 //! Reads a snapshot without keeping its keys, for programs that check or copy a backup. Each key is
-//! restored as in a node, counted, and dropped.
+//! decoded as in a node, counted, and dropped.
 
-use machine::{StateMachine, Unreadable};
+use machine::Unreadable;
 
 use crate::keyspace::database::Database;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
 use crate::memory::hasher::fold;
 use crate::protocol::scope::DATABASES;
-use crate::state_machine::{digests, snapshot};
+use crate::state_machine::digests;
+use crate::state_machine::snapshot::{self, StringRecord, UNREADABLE};
 
 pub use crate::state_machine::snapshot::is_key_chunk;
 
@@ -32,7 +33,22 @@ impl SnapshotScan {
     /// If the chunk is not a valid chunk of a store.
     pub fn restore(&mut self, store: &mut Store, chunk: &[u8]) -> Result<(), Unreadable> {
         self.drop_keys(store, snapshot::first_tagged_key(chunk));
-        store.restore(chunk)
+        // A string is complete in one record, so it need not enter a table.
+        let count = |store: &mut Store, record: StringRecord| {
+            let StringRecord { key, string, version, deadline } = record;
+            let mut pair = Pair::new(key, string);
+            pair.set_deadline(deadline);
+            pair.version = version;
+            (self.keys, self.memory) = (self.keys + 1, self.memory + pair.memory());
+            self.add_digest(store.request.scope.database, pair.digest());
+        };
+        snapshot::read_with(store, chunk, count).ok_or(UNREADABLE)
+    }
+
+    fn add_digest(&mut self, database: u8, digest: u64) {
+        let sum = &mut self.sums[usize::from(database)];
+        *sum = sum.wrapping_add(digest);
+        self.deep = self.deep.wrapping_add(fold(digest, database.into()));
     }
 
     /// Drops the last keys.
@@ -41,15 +57,11 @@ impl SnapshotScan {
     }
 
     fn drop_keys(&mut self, store: &mut Store, except: Option<&[u8]>) {
-        let databases = store.state.databases.iter_mut().zip(0..);
-        for ((database, number), sum) in databases.zip(&mut self.sums) {
+        for (database, number) in store.state.databases.iter_mut().zip(0..) {
             let kept = except.and_then(|key| database.take(store.state.hasher, key));
             self.keys += database.pairs.len();
             self.memory += database.memory();
-            for digest in database.digests() {
-                *sum = sum.wrapping_add(digest);
-                self.deep = self.deep.wrapping_add(fold(digest, number));
-            }
+            database.digests().for_each(|digest| self.add_digest(number, digest));
             *database = Database { swap_revision: database.swap_revision, ..Database::default() };
             if let Some(pair) = &kept {
                 database.change(store.state.hasher, pair.key(), || Pair::clone(pair), |_, _| ());

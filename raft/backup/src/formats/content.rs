@@ -15,7 +15,7 @@ use servers::machine::{Chunks, StateMachine};
 use servers::storage::OpenError;
 use servers::storage::application::Application;
 use servers::storage::backup::{self, StandaloneFile};
-use store::snapshot_scan::SnapshotScan;
+use store::snapshot_scan::{SnapshotScan, is_key_chunk};
 use store::users::Users;
 use store::users::access_policy::AccessPolicy;
 use store::{Store, export};
@@ -55,6 +55,17 @@ pub struct Content {
     file: Option<(StandaloneFile, SnapshotMeta)>,
     /// Replaces `file` once chunks are copied from it. It then stays open until the process exits.
     copied: Option<&'static (StandaloneFile, SnapshotMeta)>,
+    /// The size of that file in bytes, if the keys are in one.
+    pub(crate) file_size: Option<u64>,
+}
+
+/// What is done with a chunk of keys while a backup is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyHandling {
+    Load,
+    Scan,
+    /// Only its checksum is verified.
+    Skip,
 }
 
 /// A backup, every byte of which has been verified.
@@ -102,6 +113,10 @@ impl CheckedBackup {
             other => other.into(),
         };
         let Some(application) = backup::take_label(&mut file).map_err(failed)? else {
+            let keys = match keys {
+                KeyLocation::InStore => KeyHandling::Load,
+                KeyLocation::InFile => KeyHandling::Scan,
+            };
             return Ok(CheckedBackup::Store(Content::check(file, name, keys, show)?.into()));
         };
         let mut reader = backup::read(&file).map_err(failed)?;
@@ -179,14 +194,20 @@ impl Content {
         meta: SnapshotMeta,
         replicated: ReplicatedState<Store>,
     ) -> Content {
-        let (archive, partial, passed, file, copied) = Default::default();
-        Content { cluster, meta, replicated, archive, partial, passed, file, copied }
+        let (archive, partial, passed, file, copied, file_size) = Default::default();
+        Content { cluster, meta, replicated, archive, partial, passed, file, copied, file_size }
+    }
+
+    /// Opens a backup whose keys were verified before, to copy them. Its checksums show that it has
+    /// not changed since. The number of keys and the digests of the result leave them out.
+    pub(crate) fn reopen(file: File, name: &str) -> Result<Content, Failure> {
+        Content::check(StandaloneFile::new(file, name.to_owned()), name, KeyHandling::Skip, drop)
     }
 
     fn check(
         file: StandaloneFile,
         name: &str,
-        keys: KeyLocation,
+        keys: KeyHandling,
         mut show: impl FnMut(u64),
     ) -> Result<Content, Failure> {
         let (mut passed, mut partial, mut size) = (SnapshotScan::default(), None, 0);
@@ -197,27 +218,29 @@ impl Content {
                 show(size);
                 if let Some(mark) = PartialCopy::read(chunk) {
                     partial = Some(mark);
-                    Ok(())
-                } else if keys == KeyLocation::InFile {
-                    passed.restore(store, chunk)
-                } else {
-                    store.restore(chunk)
+                    return Ok(());
+                }
+                match keys {
+                    KeyHandling::Scan => passed.restore(store, chunk),
+                    KeyHandling::Skip if is_key_chunk(chunk) => Ok(()),
+                    KeyHandling::Load | KeyHandling::Skip => store.restore(chunk),
                 }
             })?;
-            Ok((reader.cluster(), reader.meta().clone()))
+            Ok((reader.cluster(), reader.meta().clone(), reader.size()))
         });
         match read {
-            Ok((cluster, meta)) => {
+            Ok((cluster, meta, size)) => {
                 if let Some(why) = half_loaded(&replicated.0) {
                     return Err(Failure::new(exit::DATA, format!("{name} is not a backup: {why}")));
                 }
-                let file = (keys == KeyLocation::InFile).then(|| (file, meta.clone()));
+                let file = (keys != KeyHandling::Load).then(|| (file, meta.clone()));
                 if file.is_some() {
                     passed.finish(&mut replicated.0);
                 }
                 Ok(Content {
                     partial,
                     passed,
+                    file_size: file.is_some().then_some(size),
                     file,
                     ..Content::unchecked(cluster, meta, replicated)
                 })

@@ -94,15 +94,21 @@ impl Staged {
 
 /// Writes a backup for a node, and returns its size.
 pub(crate) fn write(content: &mut Content, file: &File, staged: &Staged) -> io::Result<u64> {
-    let (chunks, mut meta) = (content.chunks(), content.meta.clone());
+    let (chunks, meta) = (content.chunks(), meta_for_node(content, staged));
+    write_chunks(file, content.cluster, &meta, chunks)
+}
+
+/// Returns the metadata of a backup for a node.
+pub(super) fn meta_for_node(content: &Content, staged: &Staged) -> SnapshotMeta {
+    let mut meta = content.meta.clone();
     let roles = Arc::make_mut(&mut meta.roles);
     let mark = if staged.supersedes { Staged::SUPERSEDING } else { ClusterId::default() };
     roles.mandate = staged.claim.mandate(mark);
     (roles.superseded, roles.inherited) = (staged.claim.predecessors.clone(), Default::default());
-    write_chunks(file, content.cluster, &meta, chunks)
+    meta
 }
 
-fn write_chunks(
+pub(super) fn write_chunks(
     file: &File,
     cluster: ClusterId,
     meta: &SnapshotMeta,

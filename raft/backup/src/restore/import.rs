@@ -204,6 +204,7 @@ fn load(
             let mut progress = Progress::default();
             progress.begin("importing the keys");
             dump::all_requests(&state.content.replicated.0, &mut put)?;
+            std::mem::forget(state.content); // to free millions of keys would take long
             state.notes.iter().map(|note| format!("{note}\n")).collect()
         }
     };

@@ -2,27 +2,89 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::thread;
 
 use console::exit::{self, Failure};
 use messages::hash_words;
+use servers::storage::backup;
 use succession::command::HeldState;
 
-use super::destination::{self, Staged};
+use super::destination::{Staged, meta_for_node, write_chunks};
 use crate::formats::content::{CheckedBackup, Content, KeyLocation};
 use crate::output::with_unchanged_note;
 use crate::storage::temporary::temporary;
 
-/// Writes the content to a temporary file. Returns the file, and the metadata that the takeover
-/// logic needs.
-pub fn prepare(mut content: Content) -> Result<(File, HeldState), Failure> {
-    let file = temporary()?;
-    let size = destination::write(&mut content, &file, &Staged::default()).map_err(|error| {
-        let text = format!("cannot write the data to a file in $TMPDIR: {error}");
-        with_unchanged_note(Failure::new(exit::STORAGE, text))
-    })?;
-    let source = HeldState {
-        state: state_hash(&content),
+/// Size of the parts in which a temporary file is read, in bytes.
+const READ_BYTES: u64 = 1 << 20;
+
+/// A function that writes the whole backup, on any thread.
+pub type Copier<'a> = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'a>;
+
+/// A backup that is ready to be sent, any number of times.
+pub enum Upload {
+    /// The keys are in the source's own file.
+    FromSource(Box<Content>),
+    /// The keys were in memory, which a node on this host may need for them. So they were written
+    /// to a temporary file of this size.
+    FromTemporaryFile(File, u64),
+}
+
+impl Upload {
+    /// Returns the upload for this content, and the metadata that the takeover logic needs.
+    pub fn prepare(mut content: Content) -> Result<(Upload, HeldState), Failure> {
+        if let Some(size) = content.file_size {
+            let source = describe(&content, size);
+            return Ok((Upload::FromSource(content.into()), source));
+        }
+        let (file, cluster) = (temporary()?, content.cluster);
+        let (chunks, meta) = (content.chunks(), meta_for_node(&content, &Staged::default()));
+        let (source, written) = thread::scope(|scope| {
+            let writing = scope.spawn(|| write_chunks(&file, cluster, &meta, chunks));
+            let source = describe(&content, 0);
+            drop(content);
+            (source, writing.join().expect("it does not panic"))
+        });
+        let size = written.map_err(|error| {
+            let text = format!("cannot write the data to a file in $TMPDIR: {error}");
+            with_unchanged_note(Failure::new(exit::STORAGE, text))
+        })?;
+        Ok((Upload::FromTemporaryFile(file, size), HeldState { size, ..source }))
+    }
+
+    /// Returns `count` functions, each of which writes the backup once.
+    pub fn copiers(&mut self, count: usize) -> Vec<Copier<'_>> {
+        match self {
+            Upload::FromSource(content) => Vec::from_iter((0..count).map(|_| -> Copier {
+                let (chunks, cluster) = (content.chunks(), content.cluster);
+                let meta = meta_for_node(content, &Staged::default());
+                Box::new(move |mut out| backup::write(&mut out, cluster, &meta, chunks).map(drop))
+            })),
+            Upload::FromTemporaryFile(file, size) => {
+                let (file, size) = (&*file, *size);
+                Vec::from_iter(
+                    (0..count).map(|_| -> Copier { Box::new(move |out| copy(file, size, out)) }),
+                )
+            }
+        }
+    }
+}
+
+/// Copies a file without moving its position, which other threads share.
+fn copy(file: &File, size: u64, out: &mut dyn Write) -> io::Result<()> {
+    let mut buffer = vec![0; READ_BYTES as usize];
+    (0..size).step_by(buffer.len()).try_for_each(|offset| {
+        let part = &mut buffer[..READ_BYTES.min(size - offset) as usize];
+        file.read_exact_at(part, offset)?;
+        out.write_all(part)
+    })
+}
+
+fn describe(content: &Content, size: u64) -> HeldState {
+    HeldState {
+        state: state_hash(content),
         size,
         needed_capacity: content.needed_capacity(),
         archive: content.archive.clone(),
@@ -32,21 +94,27 @@ pub fn prepare(mut content: Content) -> Result<(File, HeldState), Failure> {
         read_at: None,
         superseded: None,
         old_hosts: BTreeSet::new(),
-    };
-    Ok((file, source))
+    }
 }
 
-/// Reads an uploaded backup, and checks every byte of it.
-pub(super) fn read(path: &Path) -> Result<Content, Failure> {
+fn open(path: &Path) -> Result<(File, String), Failure> {
     let name = path.display().to_string();
     let failed = |error| Failure::new(exit::STORAGE, format!("cannot open {name}: {error}"));
-    CheckedBackup::read(File::open(path).map_err(failed)?, &name, KeyLocation::InFile)?
-        .into_store_content(&name)
+    Ok((File::open(path).map_err(failed)?, name))
 }
 
 /// Checks every byte of an uploaded backup, and returns the hash that identifies its state.
 pub fn check(path: &Path) -> Result<u64, Failure> {
-    read(path).map(|content| state_hash(&content))
+    let (file, name) = open(path)?;
+    let content =
+        CheckedBackup::read(file, &name, KeyLocation::InFile)?.into_store_content(&name)?;
+    Ok(state_hash(&content))
+}
+
+/// Reads an uploaded backup that has passed [`check`], unless it has changed since.
+pub(super) fn read(path: &Path) -> Result<Content, Failure> {
+    let (file, name) = open(path)?;
+    Content::reopen(file, &name)
 }
 
 fn state_hash(content: &Content) -> u64 {

@@ -32,7 +32,8 @@ pub(super) use self::users::refuse_outdated_users;
 use super::member;
 use crate::options::{Change, Takeover};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Minimum and maximum time between two looks at the nodes. It grows while they make no progress.
+const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
 /// Time between two lines about a step that takes long.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Time without progress after which the command gives up. The time to copy the data is added to
@@ -253,7 +254,7 @@ impl<'a> TakeoverRun<'a> {
                     None => why,
                 }))?;
             }
-            thread::sleep(POLL_INTERVAL);
+            thread::sleep(advanced.elapsed().clamp(POLL_INTERVAL.0, POLL_INTERVAL.1));
             hosts = Hosts::at(&self.addresses);
         }
     }
@@ -264,8 +265,9 @@ impl<'a> TakeoverRun<'a> {
         if !self.confirm(vec![prompt::explain_plan(plan, hosts, self.replacement.as_ref())])? {
             return Ok(false);
         }
-        let Replacement { file, source, .. } = self.replacement.as_ref().expect("it was provided");
-        transfer::upload(file, source, names, hosts)
+        let Replacement { upload, source, .. } =
+            self.replacement.as_mut().expect("it was provided");
+        transfer::upload(upload, source, names, hosts)
             .map_err(|why| Failure::new(exit::UNAVAILABLE, text::plain(&why)))?;
         print::line(text::plain(&format!("the data is verified on {}", names.join(", "))))?;
         Ok(true)

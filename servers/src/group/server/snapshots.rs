@@ -21,6 +21,12 @@ impl<M: StateMachine> Server<M> {
         (self.applier.machine().fresh(), self.applier.sessions().fresh())
     }
 
+    /// Returns whether this node has no data in memory, and would keep a snapshot's data there. It
+    /// then has room to restore a snapshot that may turn out to be useless.
+    pub(crate) fn has_room_for_snapshot(&self) -> bool {
+        self.applied() == LogIndex(0) && self.snapshots.on_disk_machine_exports.is_none()
+    }
+
     /// Accepts the result of `BackgroundTask::Restore`. `BackgroundEvent::Restored` must follow.
     pub fn set_restored_state(&mut self, meta: SnapshotMeta, restored: ReplicatedState<M>) {
         self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(Some((meta, restored))));

@@ -72,8 +72,9 @@ impl<M: StateMachine + 'static> Driver<M> {
             .for_each(|it| mailbox.published().observer().on_decision(it));
         server.outbox().outcome_updates.drain(..).for_each(|update| outcome_file.update(&update));
         for task in std::mem::take(&mut server.outbox().tasks) {
-            background_worker.submit(task, || server.empty_state());
+            background_worker.submit(task, || server.empty_state(), server.has_room_for_snapshot());
         }
+        background_worker.cancel_early_restore_if(|| !server.has_room_for_snapshot());
         let sends = server.outbox().sends.take();
         let unsent = send_all(
             transport.lock().as_mut(),

@@ -104,7 +104,7 @@ impl Output {
     pub fn uncache(&self, end: u64) {
         // A page that is dropped before it is full would be read again for the next write.
         if let Some(length) = NonZeroU64::new(end - end % BLOCK as u64) {
-            os::uncache(&self.file, length);
+            os::uncache(&self.file, 0, length);
         }
     }
 }

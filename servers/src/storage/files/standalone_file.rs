@@ -28,9 +28,10 @@ impl GrowingSize {
     /// The size that signals that the writer has finished.
     pub const ENDED: u64 = u64::MAX;
 
-    /// Publishes how many bytes have been written.
+    /// Publishes how many bytes have been written, unless a larger size was published before.
     pub fn publish(&self, size: u64) {
-        *self.size.lock().unwrap_or_else(PoisonError::into_inner) = size;
+        let mut published = self.size.lock().unwrap_or_else(PoisonError::into_inner);
+        *published = size.max(*published);
         self.changed.notify_all();
     }
 

@@ -101,6 +101,11 @@ impl<T> Bucket<T> {
         self.elements.iter().flatten()
     }
 
+    /// Returns the first element from this slot on, with its slot.
+    pub fn next_from(&self, slot: usize) -> Option<(usize, &T)> {
+        (slot..self.elements.len()).find_map(|at| Some((at, self.get(at)?)))
+    }
+
     /// Returns the slot index of the element with this hash that `is_match` accepts.
     #[inline]
     pub fn position(&self, hash: u64, mut is_match: impl FnMut(&T) -> bool) -> Option<usize> {

@@ -1,14 +1,14 @@
 //! The state with which `raft restore --cluster` or `raft recover` replaces a cluster.
 
-use std::fs::File;
 use std::path::PathBuf;
 
 use backup::formats::content::Content;
 use backup::formats::timeline::Cursor;
 use backup::output::with_unchanged_note;
+use backup::restore::archive_end;
 use backup::restore::recovery::{self, SurvivingNode};
 use backup::restore::supersede::OldCluster;
-use backup::restore::{archive_end, upload};
+use backup::restore::upload::Upload;
 use backup::selection::until::Until;
 use console::exit::{self, Failure};
 use console::{print, text};
@@ -30,7 +30,7 @@ pub struct Restored {
 /// A state that is ready to be sent.
 pub struct Replacement {
     /// The state as a backup.
-    pub file: File,
+    pub upload: Upload,
     /// The metadata of the state that the takeover logic needs.
     pub source: HeldState,
     /// The wall-clock time of the state's last entry.
@@ -40,11 +40,10 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Writes the content to a temporary file.
     fn of(content: Content) -> Result<Replacement, Failure> {
         let moment = Cursor::after(&content.meta).wall();
-        let (file, source) = upload::prepare(content)?;
-        Ok(Replacement { file, source, moment, users: None })
+        let (upload, source) = Upload::prepare(content)?;
+        Ok(Replacement { upload, source, moment, users: None })
     }
 
     /// Prepares a restore. The named nodes know the users of the running cluster.

@@ -1,8 +1,6 @@
 //! Uploads a state to the nodes, and downloads the files of the nodes from which a recovery starts.
 
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -11,6 +9,7 @@ use std::time::Duration;
 use admin::Reply;
 use admin::protocol::takeover::COMMAND;
 use admin::protocol::takeover::transfer::Transfer;
+use backup::restore::upload::{Copier, Upload};
 use client::Client;
 use console::progress::Progress;
 use console::text;
@@ -45,7 +44,7 @@ fn call(client: &mut Client, transfer: Transfer) -> io::Result<Vec<u8>> {
 /// Sends a backup to these nodes at the same time, and has each verify it. The error names the first
 /// node that has failed.
 pub fn upload(
-    file: &File,
+    upload: &mut Upload,
     source: &HeldState,
     names: &[String],
     hosts: &Hosts,
@@ -54,12 +53,14 @@ pub fn upload(
     let mut progress = Progress::default();
     progress.begin("sending the data");
     thread::scope(|scope| {
-        let send = |name: &String| {
+        let send = |name: &String, copy: Copier| {
             let node = hosts.named(name).ok_or(io::ErrorKind::NotConnected.into());
-            let result = node.and_then(|node| upload_to(node, file, source, &sent));
+            let result = node.and_then(|node| upload_to(node, copy, source, &sent));
             result.map_err(|error| format!("cannot send the data to node {name}: {error}"))
         };
-        let uploads = Vec::from_iter(names.iter().map(|name| scope.spawn(move || send(name))));
+        let copiers = names.iter().zip(upload.copiers(names.len()));
+        let uploads =
+            Vec::from_iter(copiers.map(|(name, copy)| scope.spawn(move || send(name, copy))));
         while uploads.iter().any(|upload| !upload.is_finished()) {
             progress.show(|| match sent.load(Ordering::Relaxed) {
                 sent if sent < total => {
@@ -73,19 +74,43 @@ pub fn upload(
     })
 }
 
-fn upload_to(node: &Answer, file: &File, source: &HeldState, sent: &AtomicU64) -> io::Result<()> {
+fn upload_to(node: &Answer, copy: Copier, source: &HeldState, sent: &AtomicU64) -> io::Result<()> {
     let HeldState { state, size, .. } = *source;
-    let part = node.max_request().saturating_sub(REQUEST_OVERHEAD).clamp(1, MAX_CHUNK_BYTES);
+    let max_bytes = node.max_request().saturating_sub(REQUEST_OVERHEAD).clamp(1, MAX_CHUNK_BYTES);
     let mut client = Client::connect(&node.address, TIMEOUT)?;
     call(&mut client, Transfer::Discard)?;
-    for offset in (0..size).step_by(part as usize) {
-        let mut bytes = vec![0; part.min(size - offset) as usize];
-        file.read_exact_at(&mut bytes, offset)?;
-        sent.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        call(&mut client, Transfer::Upload { state, offset, bytes })?;
-    }
+    let file = UploadedFile { client: &mut client, state, offset: 0, max_bytes, sent };
+    let mut out = BufWriter::with_capacity(max_bytes as usize, file);
+    let copied = copy(&mut out).and_then(|()| out.flush());
+    drop(out.into_parts()); // otherwise it would try again after an error
+    copied?;
     client.set_timeout(TIMEOUT + Duration::from_secs(size / MIN_VERIFY_RATE))?;
     call(&mut client, Transfer::Verify { state }).map(drop)
+}
+
+/// The file at a node to which a backup is written. Each write is one request.
+struct UploadedFile<'a> {
+    client: &'a mut Client,
+    state: u64,
+    offset: u64,
+    max_bytes: u64,
+    /// Counts the bytes for all nodes.
+    sent: &'a AtomicU64,
+}
+
+impl Write for UploadedFile<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let (state, offset, length) =
+            (self.state, self.offset, bytes.len().min(self.max_bytes as usize));
+        call(self.client, Transfer::Upload { state, offset, bytes: bytes[..length].to_vec() })?;
+        self.offset += length as u64;
+        self.sent.fetch_add(length as u64, Ordering::Relaxed);
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Tells all nodes to delete their uploads. A node that misses this deletes its upload at its next
