@@ -116,6 +116,12 @@ class ThreeHosts:
             node.start()
         wait_until(lambda: self.serves("a", "0"))
         self.count = fill(self.nodes["a"].port, keys, size)
+        self.take_snapshots()
+
+    def take_snapshots(self) -> None:
+        """Otherwise the nodes would take them during a measurement."""
+        for node in self.nodes.values():
+            self.run("snapshot", "--at", node.address)
 
     def run(self, *words: object) -> None:
         output(self.launcher.raft, *words, variables=self.nodes["a"].environment, check=True)
@@ -156,7 +162,7 @@ def time_bulk_work(program: str, keys: int, size: int) -> dict[str, float]:
             count = hosts.count
 
             def back_up() -> None:
-                # Without a change, the node would send the snapshot that it has taken while idle.
+                # Without a change, the node would send the snapshot that it already has.
                 hosts.nodes["a"].connect().send(["SET key:changed 1", "DEL key:changed"])
                 hosts.run("backup", backup)
 
@@ -178,8 +184,7 @@ def time_loading(hosts: ThreeHosts, backup: Path, rdb: Path, count: str) -> dict
     for name, file in [("a backup", backup), ("an RDB file", rdb)]:
         words = "import", file, "--replace", "--at", first.address
         measure(f"`import --replace` of {name}", functools.partial(hosts.run, *words))
-    for node in hosts.nodes.values():
-        hosts.run("snapshot", "--at", node.address)
+        hosts.take_snapshots()
     follower = "b" if hosts.status()["leader"] != "b" else "c"
     hosts.lose_disk(follower)
     measure("catch-up of an empty node", hosts.nodes[follower].start, follower)

@@ -342,9 +342,5 @@ impl ServerCertVerifier for Lenient {
 
 #[allow(deprecated, reason = "the post-quantum provider needs all of AWS-LC built")]
 pub fn ring() -> Arc<CryptoProvider> {
-    use rustls::crypto::ring::{default_provider, kx_group};
-
-    // By default P-384 comes first, with which a handshake takes several times as long.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
-    Arc::new(CryptoProvider { kx_groups, ..default_provider() })
+    Arc::new(rustls::crypto::ring::default_provider())
 }

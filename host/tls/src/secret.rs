@@ -11,8 +11,9 @@ use ring::rand::SystemRandom;
 use ring::{digest, pbkdf2};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
+use rustls::crypto::ring::kx_group::X25519;
 use rustls::crypto::ring::sign::any_eddsa_type;
-use rustls::crypto::verify_tls13_signature_with_raw_key;
+use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{AlwaysResolvesServerRawPublicKeys, NoServerSessionStorage};
@@ -110,7 +111,9 @@ impl Key {
         incoming.alpn_protocols = vec![name.clone().into()];
 
         let own = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(key));
-        let mut outgoing = ClientConfig::builder_with_provider(ring())
+        // Given the choice, rustls takes P-384, which is far slower, and stronger than the key is.
+        let provider = CryptoProvider { kx_groups: vec![X25519], ..Arc::unwrap_or_clone(ring()) };
+        let mut outgoing = ClientConfig::builder_with_provider(provider.into())
             .with_protocol_versions(&[&TLS13])
             .expect("ring has it")
             .dangerous()

@@ -110,6 +110,7 @@ impl<M: StateMachine + 'static> Worker<M> {
             demand: Arc::clone(&demand),
             queued: VecDeque::new(),
             copy: None,
+            early_reads: Vec::new(),
             early_restore: None,
             wake: Arc::new(wake),
             checks: Arc::default(),
@@ -224,6 +225,8 @@ struct WorkerThread<M, D, W> {
     queued: VecDeque<Assignment<M>>,
     /// The clone of [`Worker::copies`] for the snapshot that is being taken.
     copy: Option<Arc<()>>,
+    /// Requests for parts of that snapshot which are not written yet.
+    early_reads: Vec<PartRequest>,
     early_restore: Option<EarlyRestore<M>>,
     wake: Arc<W>,
     /// Number of digests that were begun. Checks on other threads give up when this is gone.
@@ -339,6 +342,7 @@ where
         let taken = self.snapshot_files.write_next_chunk()?;
         self.demand.note_written(self.snapshot_files.bytes_written());
         self.copy.take_if(|_| !self.snapshot_files.is_taking());
+        mem::take(&mut self.early_reads).into_iter().for_each(|request| self.read(request));
         if let Some(taken) = taken {
             self.report(WorkerReport::Event(BackgroundEvent::Taken(taken)));
         }
@@ -412,13 +416,19 @@ where
     /// Reads a part of a snapshot for a client. If that fails, only the client is told: the node
     /// may never need this file.
     fn read(&mut self, request: PartRequest) {
+        let (position, end) =
+            (request.held.snapshot.position, request.offset + request.length as u64);
+        if self.snapshot_files.is_growing_to(position, end) {
+            self.demand.note_client_waiting(now());
+            return self.early_reads.push(request);
+        }
         let PartRequest { held, offset, length, bytes } = request;
-        let position = held.snapshot.position;
         self.snapshot_files.pin(position, held.holder());
-        let read = self.snapshot_files.read(position, offset, length).unwrap_or_else(|error| {
-            warn!("cannot provide a snapshot to a client: {error}");
-            None
-        });
+        let read =
+            self.snapshot_files.read_taken(position, offset, length).unwrap_or_else(|error| {
+                warn!("cannot provide a snapshot to a client: {error}");
+                None
+            });
         let _ = bytes.send(read); // the receiver may be gone
     }
 

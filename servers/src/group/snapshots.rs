@@ -157,8 +157,8 @@ pub(crate) struct LocalSnapshots {
 
 /// Progress of a snapshot that this node is taking and has not installed yet.
 enum PendingSnapshot {
-    /// A background task is writing the snapshot file.
-    Writing,
+    /// A background task is writing the file of the snapshot at this position.
+    Writing(LogPosition),
     /// The snapshot file is complete, and is waiting for the log writer thread to install it.
     Installing(Whole),
 }
@@ -255,7 +255,7 @@ impl LocalSnapshots {
     /// bytes of log, to finish within half of the log's size budget even if every entry added data.
     /// Returns 0 if no snapshot is being written.
     pub fn write_pacing_min_bytes(&self, logged: u64) -> u64 {
-        let is_begun = matches!(self.pending, Some(PendingSnapshot::Writing));
+        let is_begun = matches!(self.pending, Some(PendingSnapshot::Writing(_)));
         if is_begun {
             self.prorate_by_log_budget_used(
                 self.newest_size() + self.log_bytes_from_newest_to_attempt,
@@ -390,7 +390,7 @@ impl LocalSnapshots {
             true => BackgroundTask::Checkpoint(applier.checkpoint(meta)?),
             false => BackgroundTask::Take { meta, chunks: applier.snapshot()? },
         };
-        self.pending = Some(PendingSnapshot::Writing);
+        self.pending = Some(PendingSnapshot::Writing(position));
         self.log_bytes_from_newest_to_attempt += logged;
         self.turns.on_begun(now);
         Some(task)
@@ -408,7 +408,7 @@ impl LocalSnapshots {
         }
         let damaged = self.newest().filter(|_| self.file_integrity == FileIntegrity::Damaged);
         let meta = meta.or_else(|| damaged.map(|(meta, _)| meta.clone()))?;
-        self.pending = Some(PendingSnapshot::Writing);
+        self.pending = Some(PendingSnapshot::Writing(meta.position));
         Some(BackgroundTask::Take { meta, chunks: chunks::without_state() })
     }
 

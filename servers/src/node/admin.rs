@@ -21,6 +21,16 @@ use crate::machine::defrag::Pass;
 use crate::node::committed::CommittedEntries;
 use crate::os::threads::Threads;
 
+/// From when on a snapshot may be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// Once it is installed.
+    Complete,
+    /// While it is written; its size is then given as zero. Only for the store, since an
+    /// application's snapshot may be held back, or be a checkpoint.
+    Growing,
+}
+
 /// A request, with the channel for its answer.
 #[derive(Debug)]
 pub enum AdminRequest {
@@ -35,7 +45,7 @@ pub enum AdminRequest {
     /// Like `Snapshot`, but an on-disk state machine produces an export instead of a checkpoint.
     Export(Sender<Result<Snapshot, SnapshotError>>),
     /// An export at a deep check, so that it can be compared with the other nodes.
-    CheckedExport(Sender<Result<Snapshot, SnapshotError>>),
+    CheckedExport(Readiness, Sender<Result<Snapshot, SnapshotError>>),
     /// The digests of the deep check at an index, or of the newest.
     Digests(Option<LogIndex>, Sender<Result<Option<CheckResult>, VerifyError>>),
     /// A snapshot of this cluster that is read from memory.
@@ -68,8 +78,9 @@ pub struct PendingAdminRequests {
     /// The waiting snapshot requests, each with the index that its snapshot must cover.
     snapshots: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
     exports: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
+    growing_exports: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
     /// The exports that wait for a deep check.
-    checked_exports: Vec<Sender<Result<Snapshot, SnapshotError>>>,
+    checked_exports: Vec<(Readiness, Sender<Result<Snapshot, SnapshotError>>)>,
     /// The waiting requests to the leader, each with its number, which several may share.
     admin_requests: Vec<(u64, Sender<Result<AdminSuccess, AdminError>>)>,
     /// The waiting deep checks, each with the time at which it was requested.
@@ -105,10 +116,10 @@ impl PendingAdminRequests {
                     None => send(to, Err(SnapshotError::NothingApplied)),
                 }
             }
-            AdminRequest::CheckedExport(to) => {
+            AdminRequest::CheckedExport(readiness, to) => {
                 let (checks, view) = server.checks_mut();
                 checks.request_checked_snapshot(view.now);
-                self.checked_exports.push(to);
+                self.checked_exports.push((readiness, to));
             }
             AdminRequest::Digests(index, to) => match server.checks().comparison().is_some() {
                 true => send(to, Ok(server.checks().check_result(server.view(), index))),
@@ -149,7 +160,8 @@ impl PendingAdminRequests {
 
     /// Returns whether a caller waits for a snapshot.
     pub fn awaits_snapshot(&self) -> bool {
-        !(self.snapshots.is_empty() && self.exports.is_empty() && self.checked_exports.is_empty())
+        let indexed = [&self.snapshots, &self.exports, &self.growing_exports];
+        indexed.iter().any(|waiting| !waiting.is_empty()) || !self.checked_exports.is_empty()
     }
 
     /// Returns whether [`answer`](Self::answer) has nobody to answer.
@@ -183,10 +195,11 @@ impl PendingAdminRequests {
     pub fn answer<M: StateMachine>(&mut self, server: &mut Server<M>) {
         let (checks, _) = server.checks_mut();
         if let Some(index) = checks.take_checked_snapshot() {
-            for to in self.checked_exports.drain(..) {
-                match index {
-                    Some(index) => self.exports.push((index, to)),
-                    None => send(to, Err(SnapshotError::NothingApplied)),
+            for (readiness, to) in self.checked_exports.drain(..) {
+                match (index, readiness) {
+                    (Some(index), Readiness::Complete) => self.exports.push((index, to)),
+                    (Some(index), Readiness::Growing) => self.growing_exports.push((index, to)),
+                    (None, _) => send(to, Err(SnapshotError::NothingApplied)),
                 }
             }
         }
@@ -195,7 +208,8 @@ impl PendingAdminRequests {
         let of_export = snapshots.take_export_error().or_else(|| error.clone());
         for (waiting, error, newest) in [
             (&mut self.snapshots, error, snapshots.intact()),
-            (&mut self.exports, of_export, snapshots.export()),
+            (&mut self.exports, of_export.clone(), snapshots.export()),
+            (&mut self.growing_exports, of_export, snapshots.growing().or(snapshots.export())),
         ] {
             if let Some(error) = error {
                 waiting.drain(..).for_each(|(_, to)| send(to, Err(error.clone())));

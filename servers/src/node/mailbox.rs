@@ -24,6 +24,7 @@ use crate::group::status::Leadership;
 use crate::machine::defrag::Pass;
 use crate::monitoring::published::Published;
 use crate::node::admin::AdminRequest;
+pub use crate::node::admin::Readiness;
 use crate::node::applied_feed::Feed;
 use crate::node::committed::CommittedEntries;
 use crate::node::request_batching::{self, Caller, HangUp, Recipient};
@@ -199,10 +200,10 @@ impl Mailbox {
     pub async fn checked_backup(
         &self,
         cluster: ClusterId,
+        readiness: Readiness,
     ) -> Result<PinnedSnapshot, SnapshotError> {
-        let taken =
-            self.ask(AdminRequest::CheckedExport).await.unwrap_or(Err(SnapshotError::Stopped));
-        self.hold_for_backup(taken, cluster).await
+        let taken = self.ask(|to| AdminRequest::CheckedExport(readiness, to)).await;
+        self.hold_for_backup(taken.unwrap_or(Err(SnapshotError::Stopped)), cluster).await
     }
 
     /// Returns the digests of the deep check at an index, by default of the newest.

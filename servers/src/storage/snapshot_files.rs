@@ -100,6 +100,8 @@ pub struct SnapshotFiles<D> {
     disk: D,
     cluster: ClusterId,
     taking: Option<Taking>,
+    /// The position and the temporary name of the last snapshot that this node began to take.
+    last_taken: Option<(LogPosition, String)>,
     /// The snapshot being received, with its sender: two nodes' snapshots of the same position may
     /// have different bytes.
     receiving: Option<(NodeId, UnfinishedFile)>,
@@ -182,6 +184,7 @@ impl<D: Disk> SnapshotFiles<D> {
             disk,
             cluster,
             taking: None,
+            last_taken: None,
             receiving: None,
             held,
             begun: 0,
@@ -244,6 +247,7 @@ impl<D: Disk> SnapshotFiles<D> {
         self.drop_taken()?;
         self.trim_history();
         let begun = self.begin("taken", meta).and_then(|draft| {
+            self.last_taken = Some((meta.position, draft.name.clone()));
             let encoder = Encoder::default();
             let head = encoder.head(self.cluster, meta);
             let taking = self.taking.insert(Taking { draft, encoder, chunks, bytes: Vec::new() });
@@ -478,6 +482,29 @@ impl<D: Disk> SnapshotFiles<D> {
             .map_err(|error| WalError::new(self.disk.describe(name), "remove", error))
     }
 
+    /// Returns whether the snapshot at `position` is being taken, and has fewer than `size` bytes.
+    pub(crate) fn is_growing_to(&self, position: LogPosition, size: u64) -> bool {
+        self.taking
+            .as_ref()
+            .is_some_and(|it| it.draft.meta.position == position && it.draft.end < size)
+    }
+
+    /// Like [`read`](Self::read), but the snapshot need not be installed yet.
+    pub(crate) fn read_taken(
+        &self,
+        position: LogPosition,
+        offset: u64,
+        length: usize,
+    ) -> Result<Option<Vec<u8>>, WalError> {
+        // In this order, since the log's owner may rename the file at any moment.
+        if let Some((_, name)) = self.last_taken.as_ref().filter(|(at, _)| *at == position)
+            && let Some(bytes) = self.read_file(name, offset, length)?
+        {
+            return Ok(Some(bytes));
+        }
+        self.read(position, offset, length)
+    }
+
     /// Reads at most `length` bytes at `offset` of the installed snapshot at `position`. Returns
     /// `None` if it no longer exists.
     pub fn read(
@@ -486,11 +513,19 @@ impl<D: Disk> SnapshotFiles<D> {
         offset: u64,
         length: usize,
     ) -> Result<Option<Vec<u8>>, WalError> {
-        let name = self.name_for_others(position);
-        match self.disk.read_at(&name, offset, length) {
+        self.read_file(&self.name_for_others(position), offset, length)
+    }
+
+    fn read_file(
+        &self,
+        name: &str,
+        offset: u64,
+        length: usize,
+    ) -> Result<Option<Vec<u8>>, WalError> {
+        match self.disk.read_at(name, offset, length) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(WalError::new(self.disk.describe(&name), "read", error)),
+            Err(error) => Err(WalError::new(self.disk.describe(name), "read", error)),
         }
     }
 

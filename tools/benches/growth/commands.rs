@@ -3,10 +3,11 @@
 //!
 //! - `cases`: the format of `commands.txt`; `coverage`: checks that it leaves nothing out;
 //! - `template`: turns a case into requests; `subject`: sends them to a server, and times it;
-//! - `report`: the results.
+//! - `proxy`: a proxy in front of our server; `report`: the results.
 
 mod cases;
 mod coverage;
+mod proxy;
 mod report;
 mod subject;
 mod template;
@@ -24,6 +25,7 @@ use structopt::StructOpt;
 use testbed::builder::{Settings, Setup};
 
 use self::cases::{Case, Section};
+use self::proxy::Proxy;
 use self::report::Measured;
 use self::subject::{Refused, Subject};
 use self::template::{Interface, Pipeline};
@@ -61,7 +63,7 @@ pub struct Options {
     /// Measures the cases in this file instead of the built-in ones
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     cases: Option<PathBuf>,
-    /// Sends commands on data as they are, in a transaction, or from a script
+    /// Sends commands on data in a pipeline, a transaction or a script, or through the proxy
     #[structopt(long, value_name = "INTERFACE", default_value = "pipeline")]
     through: Interface,
     /// Number of nodes, of which the leader is measured
@@ -90,7 +92,11 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let redis = Redis::start(&directory)?.context("redis-server is not installed")?;
     let (leader, _) = hosted.leader_and_follower()?;
     let process = hosted.cluster.nodes[leader - 1].pid().context("the leader has exited")?;
-    let servers = [(hosted.address(leader)?, process), (redis.address, redis.id())];
+    let node = hosted.address(leader)?;
+    let proxy = (options.through == Interface::Proxy).then(|| Proxy::start(&directory, node));
+    let proxy = proxy.transpose()?;
+    let address = proxy.as_ref().map_or(node, Proxy::address);
+    let servers = [(address, process), (redis.address, redis.id())];
     if options.cases.is_none() {
         coverage::check_commands(&catalog)?;
         coverage::check_lua(&catalog, servers[0].0)?;
@@ -118,6 +124,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     }
     drop(progress);
     ensure!(!results.is_empty(), "no case matches");
+    drop(proxy);
     hosted.cluster.shut_down()?;
     let json = serde_json::to_value(&results)?;
     options.common.output.print(|| report::text(&results), &json)

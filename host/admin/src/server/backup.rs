@@ -13,6 +13,7 @@ use servers::background::pinned_snapshots::PinnedSnapshot;
 use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError};
 use servers::group::integrity::local_state::Integrity;
 use servers::group::requests::pending::Placement;
+use servers::node::mailbox::Readiness;
 use servers::os::clock;
 use servers::storage::backup::{self, StandaloneFile};
 use tokio::runtime;
@@ -93,18 +94,18 @@ impl Admin {
         let is_wrong = matches!(integrity, Integrity::Suspect | Integrity::WrongData);
         match self.refusal_of_witness().or(is_wrong.then(|| WRONG_DATA.to_owned())) {
             Some(refusal) => Reply::Error(refusal),
-            None => hold(frontend, self.take_backup(false).await, self.label().len(), backup),
+            None => hold(frontend, self.take_backup(None).await, self.label().len(), backup),
         }
     }
 
-    /// Executes `RAFT.BACKUP BEGIN`. With `COMPARE`, the snapshot is taken at a deep check.
+    /// Executes `RAFT.BACKUP BEGIN`. With `compared`, the snapshot is taken at a deep check.
     pub(crate) async fn begin_backup(
         &self,
         frontend: &impl Frontend,
-        compares: bool,
+        compared: Option<Readiness>,
         backup: &mut Option<Backup>,
     ) -> Reply {
-        begin(frontend, self.take_backup(compares), self.label().len(), backup).await
+        begin(frontend, self.take_backup(compared), self.label().len(), backup).await
     }
 
     /// Keeps an idle cluster from reusing its last deep check. The client cannot compute the digest
@@ -120,14 +121,18 @@ impl Admin {
         }
     }
 
-    async fn take_backup(&self, compares: bool) -> Result<PinnedSnapshot, SnapshotError> {
-        if !compares {
+    async fn take_backup(
+        &self,
+        compared: Option<Readiness>,
+    ) -> Result<PinnedSnapshot, SnapshotError> {
+        let Some(mut readiness) = compared else {
             return self.mailbox.backup(self.settings.names.cluster).await;
-        }
+        };
         if self.is_embedded() {
+            readiness = Readiness::Complete;
             self.append_entry_without_effect().await;
         }
-        self.mailbox.checked_backup(self.settings.names.cluster).await
+        self.mailbox.checked_backup(self.settings.names.cluster, readiness).await
     }
 
     /// Reads the next part of a backup.
@@ -143,7 +148,7 @@ impl Admin {
         let runtime = runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.map_err(|error| target.failed(&error))?;
         let (frontend, mut backup) = (EmbeddedFrontend::of_application(self), None);
-        let mut backup = match runtime.block_on(self.begin_backup(&frontend, false, &mut backup)) {
+        let mut backup = match runtime.block_on(self.begin_backup(&frontend, None, &mut backup)) {
             Reply::Error(why) => return Err(Failure::new(exit::UNAVAILABLE, why)),
             _ => backup.expect("there is no error"),
         };

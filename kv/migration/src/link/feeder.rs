@@ -20,8 +20,8 @@ const DEFAULT_ITEM_BYTES: usize = 256 << 10;
 /// Bytes of a request that are reserved for everything except the commands.
 const REQUEST_OVERHEAD_BYTES: usize = 2 << 10;
 
-/// Maximum number of items in flight.
-const MAX_IN_FLIGHT: usize = 4;
+/// Maximum number of items in flight. A node commits those that have arrived with one sync.
+const MAX_IN_FLIGHT: usize = 16;
 
 /// The writer of a link. It has no thread: items are sent and answered within its methods.
 #[derive(Debug)]

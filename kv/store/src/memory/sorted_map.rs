@@ -36,7 +36,7 @@ pub fn decode_numbers<const N: usize>(value: &[u8]) -> [u64; N] {
 
 impl Drop for SortedMap {
     fn drop(&mut self) {
-        if self.tree.is_expensive_to_free() {
+        if self.tree.is_expensive_to_free(self.size) {
             dispose(std::mem::take(&mut self.tree), self.size);
         }
     }

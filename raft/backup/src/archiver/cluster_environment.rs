@@ -237,7 +237,7 @@ impl Environment for ClusterEnvironment {
             let request = Request {
                 name,
                 keys: KeyLocation::InFile,
-                room,
+                room: Some(room),
                 allows_stale: false,
                 compares: true,
             };

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
@@ -63,8 +64,9 @@ pub struct Request<'a> {
     pub name: &'a str,
     /// Where to keep the keys. If they stay in a file, it is the target file.
     pub keys: KeyLocation,
-    /// The check for free space, which is called before anything is written.
-    pub room: RoomCheck<'a>,
+    /// The check for free space, which is called before anything is written. Without one, the size
+    /// need not be known, so the download begins while the node still writes its snapshot.
+    pub room: Option<RoomCheck<'a>>,
     /// Whether a node without a leader may return the state that it has applied.
     pub allows_stale: bool,
     /// Whether to compare the backup with the other nodes, and take it from one of them if
@@ -130,7 +132,7 @@ pub fn fetch(cluster: &mut Cluster, target: &Target, request: Request) -> Result
 fn fetch_with_retries(
     cluster: &mut Cluster,
     target: &Target,
-    request: Request,
+    mut request: Request,
 ) -> Result<Backup, Failure> {
     let mut left = MAX_ATTEMPTS;
     loop {
@@ -143,6 +145,8 @@ fn fetch_with_retries(
             }
             Err(AttemptError::Retryable(why)) => {
                 logging::say(&format!("raft: {why}; restarting the backup"));
+                // If the node's disk has filled up, it sends a complete snapshot from its memory.
+                request.room.get_or_insert(&|_| Ok(()));
             }
         }
     }
@@ -161,7 +165,8 @@ fn attempt_backup(
         status::check_version(cluster)?;
         return Err(refusal_error(&begun, cluster.address()).into());
     };
-    (request.room)(size)?;
+    request.room.map_or(Ok(()), |room| room(size))?;
+    let size = NonZeroU64::new(size);
     cluster.set_timeout(PART_TIMEOUT);
     let mut content = download(cluster, (size, &members), target, request, &mut progress)?;
     progress.begin("comparing the backup with the other nodes");
@@ -196,7 +201,7 @@ fn compare(
 
 fn download(
     cluster: &mut Cluster,
-    (size, members): (u64, &[Contact]),
+    (size, members): (Option<NonZeroU64>, &[Contact]),
     target: &Target,
     Request { name, keys, .. }: Request,
     progress: &mut Progress,
@@ -204,8 +209,11 @@ fn download(
     let file = if keys == KeyLocation::InFile { target.emptied()? } else { target.scratch()? };
     progress.begin("reading the backup");
     let show = |checked: u64| {
-        progress.show(|| {
-            format!("{} % of {}", checked.min(size) * 100 / size, units::rounded_size(size))
+        progress.show(|| match size.map(u64::from) {
+            Some(size) => {
+                format!("{} % of {}", checked.min(size) * 100 / size, units::rounded_size(size))
+            }
+            None => units::rounded_size(checked),
         });
     };
     let growth = Arc::new(GrowingSize::default());
@@ -254,7 +262,7 @@ fn keep_synced(target: &Target, growth: &GrowingSize) -> Result<(), Failure> {
 /// Waits until the node has a snapshot. Returns its reply, and whether the snapshot may be stale.
 fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), AttemptError> {
     cluster.set_timeout(SNAPSHOT_TIMEOUT);
-    let mut begun = request_current_snapshot(cluster, request.compares)?;
+    let mut begun = request_current_snapshot(cluster, request)?;
     // A follower with a full disk never catches up. Without a comparison, only this node's data is wanted.
     if request.compares
         && let Reply::Error(text) = &begun
@@ -267,7 +275,7 @@ fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Attem
         let others = cluster.addresses().iter().filter(|address| **address != leader);
         let addresses = others.fold(leader.clone(), |list, address| list + "," + address);
         *cluster = Cluster::new(Some(&addresses))?.with_timeout(SNAPSHOT_TIMEOUT);
-        begun = request_current_snapshot(cluster, request.compares)?;
+        begun = request_current_snapshot(cluster, request)?;
     }
     if !is_temporary_refusal(&begun) {
         return Ok((begun, false));
@@ -280,8 +288,18 @@ fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Attem
     Err(Failure::new(refusal.code(), format!("{refusal}. {advice}")).into())
 }
 
-fn request_current_snapshot(cluster: &mut Cluster, compares: bool) -> Result<Reply, AttemptError> {
-    call(cluster, if compares { &["BEGIN", "COMPARE"] } else { &["BEGIN"] })
+fn request_current_snapshot(
+    cluster: &mut Cluster,
+    request: Request,
+) -> Result<Reply, AttemptError> {
+    if request.compares && request.room.is_none() {
+        match call(cluster, &["BEGIN", "COMPARE", "GROWING"])? {
+            // During an upgrade, the node may not know this form yet.
+            Reply::Error(text) if text.starts_with("ERR") && !text.contains("no snapshot") => {}
+            reply => return Ok(reply),
+        }
+    }
+    call(cluster, if request.compares { &["BEGIN", "COMPARE"] } else { &["BEGIN"] })
 }
 
 /// Returns whether a node cannot serve at the moment, as without a leader.
@@ -289,10 +307,11 @@ fn is_temporary_refusal(reply: &Reply) -> bool {
     reply.is_unavailable() || matches!(reply, Reply::Error(text) if text.starts_with("TRYAGAIN"))
 }
 
-/// Returns the size in bytes that the reply to `RAFT.BACKUP BEGIN` states.
+/// Returns the size in bytes that the reply to `RAFT.BACKUP BEGIN` states. It is zero while the
+/// snapshot grows.
 fn snapshot_size(reply: &Reply) -> Option<u64> {
     let Reply::Array(parts) = reply else { return None };
-    let [Reply::Bulk(_), Reply::Integer(size @ 1..), Reply::Bulk(_)] = &parts[..] else {
+    let [Reply::Bulk(_), Reply::Integer(size @ 0..), Reply::Bulk(_)] = &parts[..] else {
         return None;
     };
     Some(size.unsigned_abs())
@@ -302,7 +321,7 @@ fn snapshot_size(reply: &Reply) -> Option<u64> {
 /// closes.
 fn receive(
     cluster: &mut Cluster,
-    size: u64,
+    size: Option<NonZeroU64>,
     parts: SyncSender<Vec<u8>>,
 ) -> Result<(), AttemptError> {
     let (address, mut received) = (cluster.address().to_owned(), 0);
@@ -327,7 +346,7 @@ fn receive(
             _ => return Err(not_a_raft_node_error(&address).into()),
         }
     }
-    if received != size {
+    if let Some(size) = size.filter(|size| size.get() != received) {
         return Err(AttemptError::Retryable(format!("{address} sent {received} bytes of {size}")));
     }
     Ok(())

@@ -81,7 +81,7 @@ pub fn take(
         ownership::require_cluster(cluster, "a backup with --format, --keys or --db")?;
     }
     let (allows_stale, compares) = (settings.allow_stale, settings.compare);
-    let request = Request { name: &shown, keys, room: &|_| Ok(()), allows_stale, compares };
+    let request = Request { name: &shown, keys, room: None, allows_stale, compares };
     let fetched = download::fetch(cluster, &target, request)?;
     let (caveats, mut content) = (fetched.caveats(), fetched.content);
     if !is_unmodified {

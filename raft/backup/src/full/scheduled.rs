@@ -122,7 +122,7 @@ pub fn store(path: &Path, cluster: &mut Cluster, settings: Settings) -> Result<(
     let request = Request {
         name: "the backup",
         keys: KeyLocation::InFile,
-        room,
+        room: Some(room),
         allows_stale,
         compares: true,
     };

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::io::{self, BufReader, Seek, Write};
 use std::path::Path;
 use std::thread;
 
@@ -18,18 +17,15 @@ use crate::output::with_unchanged_note;
 use crate::storage::temporary::temporary;
 
 /// Size of the parts in which a temporary file is read, in bytes.
-const READ_BYTES: u64 = 1 << 20;
-
-/// A function that writes the whole backup, on any thread.
-pub type Copier<'a> = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'a>;
+const READ_BYTES: usize = 128 << 10;
 
 /// A backup that is ready to be sent, any number of times.
 pub enum Upload {
     /// The keys are in the source's own file.
     FromSource(Box<Content>),
     /// The keys were in memory, which a node on this host may need for them. So they were written
-    /// to a temporary file of this size.
-    FromTemporaryFile(File, u64),
+    /// to a temporary file.
+    FromTemporaryFile(File),
 }
 
 impl Upload {
@@ -51,35 +47,22 @@ impl Upload {
             let text = format!("cannot write the data to a file in $TMPDIR: {error}");
             with_unchanged_note(Failure::new(exit::STORAGE, text))
         })?;
-        Ok((Upload::FromTemporaryFile(file, size), HeldState { size, ..source }))
+        Ok((Upload::FromTemporaryFile(file), HeldState { size, ..source }))
     }
 
-    /// Returns `count` functions, each of which writes the backup once.
-    pub fn copiers(&mut self, count: usize) -> Vec<Copier<'_>> {
+    /// Writes the whole backup.
+    pub fn write_to(&mut self, out: &mut impl Write) -> io::Result<u64> {
         match self {
-            Upload::FromSource(content) => Vec::from_iter((0..count).map(|_| -> Copier {
-                let (chunks, cluster) = (content.chunks(), content.cluster);
+            Upload::FromSource(content) => {
                 let meta = meta_for_node(content, &Staged::default());
-                Box::new(move |mut out| backup::write(&mut out, cluster, &meta, chunks).map(drop))
-            })),
-            Upload::FromTemporaryFile(file, size) => {
-                let (file, size) = (&*file, *size);
-                Vec::from_iter(
-                    (0..count).map(|_| -> Copier { Box::new(move |out| copy(file, size, out)) }),
-                )
+                backup::write(out, content.cluster, &meta, content.chunks())
+            }
+            Upload::FromTemporaryFile(file) => {
+                file.rewind()?;
+                io::copy(&mut BufReader::with_capacity(READ_BYTES, file), out)
             }
         }
     }
-}
-
-/// Copies a file without moving its position, which other threads share.
-fn copy(file: &File, size: u64, out: &mut dyn Write) -> io::Result<()> {
-    let mut buffer = vec![0; READ_BYTES as usize];
-    (0..size).step_by(buffer.len()).try_for_each(|offset| {
-        let part = &mut buffer[..READ_BYTES.min(size - offset) as usize];
-        file.read_exact_at(part, offset)?;
-        out.write_all(part)
-    })
 }
 
 fn describe(content: &Content, size: u64) -> HeldState {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use messages::{LogIndex, LogPosition};
 use states::Micros;
 
-use super::SnapshotState;
+use super::{PendingSnapshot, SnapshotState};
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::apply::applier::Applier;
 use crate::group::view::ClusterView;
@@ -56,6 +56,12 @@ impl<M: StateMachine> SnapshotState<M> {
             return self.intact();
         };
         exports.newest().map(|whole| Snapshot { position: whole.meta.position, bytes: whole.size })
+    }
+
+    /// Returns the snapshot that is being written, with a size of zero.
+    pub fn growing(&self) -> Option<Snapshot> {
+        let Some(PendingSnapshot::Writing(position)) = self.local.pending else { return None };
+        Some(Snapshot { position, bytes: 0 })
     }
 
     pub fn take_export_error(&mut self) -> Option<SnapshotError> {

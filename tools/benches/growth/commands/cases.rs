@@ -36,8 +36,20 @@ pub enum Preparation {
 pub struct Case {
     pub title: String,
     pub work: Work,
+    pub delivery: Delivery,
     /// Whether its cost is a round of replication that Redis does not make.
     pub replicates: bool,
+}
+
+/// How the requests of a case are sent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Delivery {
+    #[default]
+    Pipelined,
+    /// One by one, on a new connection for each repetition.
+    NewConnection,
+    /// The first request of each repetition blocks another connection, until the others wake it.
+    Waking,
 }
 
 #[derive(Debug)]
@@ -73,7 +85,13 @@ fn parse_line(line: &str, catalog: &mut Catalog) -> anyhow::Result<()> {
         return Ok(());
     }
     let section = catalog.sections.last_mut().context("expected a section first")?;
-    let case = |work| Case { title: rest.into(), work, replicates: keyword == "replicate" };
+    let (title, delivery) = match keyword {
+        "connect" => (line, Delivery::NewConnection),
+        "wake" => (line, Delivery::Waking),
+        _ => (rest, Delivery::Pipelined),
+    };
+    let replicates = keyword == "replicate";
+    let case = |work| Case { title: title.into(), work, delivery, replicates };
     match keyword {
         "once" => section.preparations.push(Preparation::Once(words(rest))),
         "each" => section.preparations.push(Preparation::Each(words(rest))),
@@ -82,7 +100,7 @@ fn parse_line(line: &str, catalog: &mut Catalog) -> anyhow::Result<()> {
             let (name, command) = rest.split_once(' ').context("expected let NAME COMMAND")?;
             section.preparations.push(Preparation::Let(format!("{{{name}}}"), words(command)));
         }
-        "time" | "replicate" => {
+        "time" | "replicate" | "connect" | "wake" => {
             section.cases.push(case(Work::Commands(rest.split("; ").map(words).collect())));
         }
         "lua" => {

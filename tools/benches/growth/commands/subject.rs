@@ -12,7 +12,7 @@ use benchmark::replies::{ReplyOutcome, ReplyParser};
 use benchmark::test_servers::TIMEOUT;
 use client::{Client, Reply};
 
-use super::cases::{Case, Preparation, Section};
+use super::cases::{Case, Delivery, Preparation, Section};
 use super::template::{Interface, Pipeline, Values};
 
 /// Number of commands in one pipeline while data is written.
@@ -37,9 +37,9 @@ impl fmt::Display for Refused {
 impl std::error::Error for Refused {}
 
 pub struct Subject {
+    address: SocketAddr,
     process: u32,
-    stream: TcpStream,
-    buffer: Vec<u8>,
+    connection: Connection,
     values: Values,
     /// Further connections, which only stay open.
     clients: Vec<TcpStream>,
@@ -52,24 +52,17 @@ impl Subject {
         section: &Section,
         size: usize,
     ) -> anyhow::Result<Subject> {
-        let stream = TcpStream::connect(address)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        let (buffer, values) = (vec![0; 1 << 18], Values::new(size));
-        let mut subject = Subject { process, stream, buffer, values, clients: Vec::new() };
+        let (connection, values) = (Connection::open(address)?, Values::new(size));
+        let mut subject = Subject { address, process, connection, values, clients: Vec::new() };
         subject.send_all([["flushall", "sync"].as_slice(), &["function", "flush"]])?;
         for preparation in &section.preparations {
-            subject.apply(preparation, address, size)?;
+            subject.apply(preparation, size)?;
         }
         Ok(subject)
     }
 
-    fn apply(
-        &mut self,
-        step: &Preparation,
-        address: SocketAddr,
-        size: usize,
-    ) -> anyhow::Result<()> {
+    fn apply(&mut self, step: &Preparation, size: usize) -> anyhow::Result<()> {
+        let address = self.address;
         match step {
             Preparation::Once(command) => self.send_all([self.values.fill(command, 1)])?,
             Preparation::Each(command) => {
@@ -130,12 +123,72 @@ impl Subject {
     }
 
     fn exchange(&mut self, pipeline: &Pipeline) -> anyhow::Result<Result<(), Refused>> {
-        self.stream.write_all(&pipeline.bytes)?;
+        let mut result = Ok(());
+        match pipeline.delivery {
+            Delivery::Pipelined => {
+                result = self.connection.call(&pipeline.bytes, pipeline.ends.len())?
+            }
+            Delivery::NewConnection => {
+                for requests in pipeline.by_repetition() {
+                    let mut connection = Connection::open(self.address)?;
+                    for request in requests {
+                        result = result.and(connection.call(request, 1)?);
+                    }
+                }
+            }
+            Delivery::Waking => {
+                let mut worker = Connection::open(self.address)?;
+                for requests in pipeline.by_repetition() {
+                    worker.stream.write_all(requests[0])?;
+                    self.wait_until_asleep()?;
+                    for request in &requests[1..] {
+                        result = result.and(self.connection.call(request, 1)?);
+                    }
+                    result = result.and(worker.call(&[], 1)?);
+                }
+            }
+        }
+        Ok(result)
+    }
+
+    /// Returns the CPU time of the server, once all its threads sleep. Until then, the kernel has
+    /// not counted the current time slice, and the server may still be freeing memory.
+    fn cpu_time(&self) -> anyhow::Result<Duration> {
+        self.wait_until_asleep()?;
+        process_cpu_time(self.process).context("cannot read the server's CPU time")
+    }
+
+    fn wait_until_asleep(&self) -> anyhow::Result<()> {
+        let tasks = fs::read_dir(format!("/proc/{}/task", self.process))?;
+        let stats = Vec::from_iter(tasks.flatten().map(|task| task.path().join("stat")));
+        while stats.iter().flat_map(fs::read_to_string).any(|stat| stat.contains(") R ")) {
+            std::thread::sleep(Duration::from_micros(100));
+        }
+        Ok(())
+    }
+}
+
+struct Connection {
+    stream: TcpStream,
+    buffer: Vec<u8>,
+}
+
+impl Connection {
+    fn open(address: SocketAddr) -> anyhow::Result<Connection> {
+        let stream = TcpStream::connect(address)?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        Ok(Connection { stream, buffer: vec![0; 1 << 18] })
+    }
+
+    /// Sends requests, and waits for `count` replies.
+    fn call(&mut self, requests: &[u8], count: usize) -> anyhow::Result<Result<(), Refused>> {
+        self.stream.write_all(requests)?;
         let (mut replies, mut received, mut result) = (ReplyParser::default(), 0, Ok(()));
-        while received < pipeline.requests {
-            let count = self.stream.read(&mut self.buffer)?;
-            ensure!(count > 0, "the server has closed the connection");
-            let fed = replies.feed(&self.buffer[..count], |outcome| {
+        while received < count {
+            let length = self.stream.read(&mut self.buffer)?;
+            ensure!(length > 0, "the server has closed the connection");
+            let fed = replies.feed(&self.buffer[..length], |outcome| {
                 received += 1;
                 if let (ReplyOutcome::Refused(text), Ok(())) = (outcome, &result) {
                     result = Err(Refused(String::from_utf8_lossy(text).into_owned()));
@@ -144,17 +197,6 @@ impl Subject {
             fed.map_err(|_| anyhow!("the server's reply is not RESP2"))?;
         }
         Ok(result)
-    }
-
-    /// Returns the CPU time of the server, once all its threads sleep. Until then, the kernel has
-    /// not counted the current time slice, and the server may still be freeing memory.
-    fn cpu_time(&self) -> anyhow::Result<Duration> {
-        let tasks = fs::read_dir(format!("/proc/{}/task", self.process))?;
-        let stats = Vec::from_iter(tasks.flatten().map(|task| task.path().join("stat")));
-        while stats.iter().flat_map(fs::read_to_string).any(|stat| stat.contains(") R ")) {
-            std::thread::sleep(Duration::from_micros(100));
-        }
-        process_cpu_time(self.process).context("cannot read the server's CPU time")
     }
 }
 

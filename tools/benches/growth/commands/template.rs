@@ -8,7 +8,7 @@ use rand::RngExt;
 use states::random::SplitMix64;
 use store::categories::{ADMIN, BLOCKING, SCRIPTING};
 
-use super::cases::{Case, Command, Work};
+use super::cases::{Case, Command, Delivery, Work};
 
 /// Calls the command in its arguments.
 const FORWARDING_SCRIPT: &str = "return redis.call(unpack(ARGV))";
@@ -22,6 +22,8 @@ pub enum Interface {
     Pipeline,
     Transaction,
     Script,
+    /// A pipeline through `raft proxy`, whose own CPU time does not count.
+    Proxy,
 }
 
 impl FromStr for Interface {
@@ -32,7 +34,8 @@ impl FromStr for Interface {
             "pipeline" => Interface::Pipeline,
             "transaction" => Interface::Transaction,
             "script" => Interface::Script,
-            _ => bail!("expected pipeline, transaction or script"),
+            "proxy" => Interface::Proxy,
+            _ => bail!("expected pipeline, transaction, script or proxy"),
         })
     }
 }
@@ -48,16 +51,23 @@ impl Interface {
                 row.is_allowed_in_scripts() && !row.listed_categories.intersects(special)
             }) && !words.iter().any(|word| word == "[[")
         };
-        self == Interface::Pipeline
-            || matches!(&case.work, Work::Commands(commands) if commands.iter().all(is_on_data))
+        match (self, case.delivery) {
+            (Interface::Pipeline, _) => true,
+            (_, Delivery::Pipelined) => {
+                matches!(&case.work, Work::Commands(commands) if commands.iter().all(is_on_data))
+            }
+            (_, Delivery::NewConnection | Delivery::Waking) => self == Interface::Proxy,
+        }
     }
 }
 
-/// Encoded requests that are sent at once.
+/// Encoded requests.
 #[derive(Debug, Default)]
 pub struct Pipeline {
     pub bytes: Vec<u8>,
-    pub requests: usize,
+    /// The offset at which each request ends.
+    pub ends: Vec<usize>,
+    pub delivery: Delivery,
     /// How often they repeat their case.
     pub repetitions: usize,
 }
@@ -66,7 +76,15 @@ impl Pipeline {
     pub fn push(&mut self, words: &[impl AsRef<[u8]>]) {
         self.bytes.extend(format!("*{}\r\n", words.len()).as_bytes());
         words.iter().for_each(|word| store::reply::bulk(&mut self.bytes, word.as_ref()));
-        self.requests += 1;
+        self.ends.push(self.bytes.len());
+    }
+
+    /// Returns the requests of each repetition.
+    pub fn by_repetition(&self) -> Vec<Vec<&[u8]>> {
+        let starts = [0].iter().chain(&self.ends);
+        let all =
+            Vec::from_iter(starts.zip(&self.ends).map(|(start, end)| &self.bytes[*start..*end]));
+        all.chunks(all.len() / self.repetitions).map(Vec::from).collect()
     }
 }
 
@@ -122,7 +140,8 @@ impl Values {
 
     /// Returns the requests that run a case `depth` times.
     pub fn pipeline(&self, case: &Case, interface: Interface, depth: usize) -> Pipeline {
-        let mut pipeline = Pipeline { repetitions: depth, ..Pipeline::default() };
+        let mut pipeline =
+            Pipeline { repetitions: depth, delivery: case.delivery, ..Pipeline::default() };
         match &case.work {
             Work::Commands(commands) => {
                 for turn in 0..depth {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use messages::{LogIndex, MemberRoles};
 use servers::group::admin::requests::Order;
+use servers::node::mailbox::Readiness;
 use states::{Role, quorum};
 
 use super::View;
@@ -80,13 +81,19 @@ impl Admin {
         backup: &mut Option<Backup>,
     ) -> Reply {
         let is_store = !self.is_embedded();
-        if !is_store && matches!((step, arguments), ("begin", [] | [_]) | ("stale", [])) {
+        if !is_store && matches!((step, arguments), ("begin", [] | [_] | [_, _]) | ("stale", [])) {
             *backup = None; // the store keeps the old one if the new one fails
         }
         match (step, arguments) {
-            ("begin", []) => self.begin_backup(frontend, false, backup).await,
+            ("begin", []) => self.begin_backup(frontend, None, backup).await,
             ("begin", [how]) if how.eq_ignore_ascii_case(b"compare") || !is_store => {
-                self.begin_backup(frontend, true, backup).await
+                self.begin_backup(frontend, Some(Readiness::Complete), backup).await
+            }
+            ("begin", [how, when])
+                if how.eq_ignore_ascii_case(b"compare")
+                    && when.eq_ignore_ascii_case(b"growing") =>
+            {
+                self.begin_backup(frontend, Some(Readiness::Growing), backup).await
             }
             ("stale", []) => self.begin_stale_backup(frontend, backup).await,
             ("read", []) => {

@@ -44,7 +44,7 @@ pub fn score_tag(score: f64) -> u64 {
 
 impl Drop for Large {
     fn drop(&mut self) {
-        if self.reply_order().is_expensive_to_free() {
+        if self.reply_order().is_expensive_to_free(self.size) {
             dispose([&mut self.by_cursor, &mut self.in_order].map(std::mem::take), self.size);
         }
     }

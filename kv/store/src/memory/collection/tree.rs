@@ -75,17 +75,21 @@ impl Tree {
         }
     }
 
-    /// Returns whether dropping the tree would free so many elements that another thread should do
-    /// it. Looks at the top two levels only.
-    pub fn is_expensive_to_free(&self) -> bool {
-        const FREED_IN_PLACE: usize = 2048;
+    /// Returns whether dropping the tree, whose elements have `size` bytes, would free so many
+    /// leaves that another thread should do it. That takes several times the CPU time. Looks at the
+    /// top two levels only.
+    pub fn is_expensive_to_free(&self, size: usize) -> bool {
+        // Either limit keeps the number of leaves at a few thousand.
+        const MAX_ELEMENTS_IN_PLACE: usize = 2048;
+        const MAX_BYTES_IN_PLACE: usize = 256 << 10;
         let is_own = |tree: &&Tree| match &tree.node {
             TreeNode::Leaf(leaf) => Arc::strong_count(leaf) == 1,
             TreeNode::Branch(children) => Arc::strong_count(children) == 1,
         };
         let TreeNode::Branch(children) = &self.node else { return false };
         let own = || children.iter().filter(is_own).map(Tree::len).sum::<usize>();
-        self.len > FREED_IN_PLACE && is_own(&self) && own() > self.len / 2
+        let is_large = self.len > MAX_ELEMENTS_IN_PLACE && size > MAX_BYTES_IN_PLACE;
+        is_large && is_own(&self) && own() > self.len / 2
     }
 
     /// Returns whether the leaf that holds an index is not shared with any clone.

@@ -1,15 +1,17 @@
 //! Uploads a state to the nodes, and downloads the files of the nodes from which a recovery starts.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
+use std::mem;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 use std::time::Duration;
 
 use admin::Reply;
 use admin::protocol::takeover::COMMAND;
 use admin::protocol::takeover::transfer::Transfer;
-use backup::restore::upload::{Copier, Upload};
+use backup::restore::upload::Upload;
 use client::Client;
 use console::progress::Progress;
 use console::text;
@@ -21,14 +23,15 @@ use succession::command::HeldState;
 use super::hosts::{Answer, Hosts};
 
 /// Maximum size of an uploaded chunk, in bytes.
-const MAX_CHUNK_BYTES: u64 = 1 << 20;
+const MAX_CHUNK_BYTES: usize = 1 << 20;
+/// Maximum number of chunks by which the upload to one node may lag behind the others.
+const MAX_QUEUED_PARTS: usize = 4;
 /// Size of an upload request excluding its chunk, in bytes.
 const REQUEST_OVERHEAD: u64 = 256;
 /// Timeout for connecting, and for transferring one chunk.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The slowest rate at which a node is expected to verify a backup, in bytes a second.
 const MIN_VERIFY_RATE: u64 = 2 << 20;
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 fn call(client: &mut Client, transfer: Transfer) -> io::Result<Vec<u8>> {
     let mut words = transfer.arguments();
@@ -49,68 +52,91 @@ pub fn upload(
     names: &[String],
     hosts: &Hosts,
 ) -> Result<(), String> {
-    let (sent, total) = (AtomicU64::new(0), source.size * names.len() as u64);
     let mut progress = Progress::default();
     progress.begin("sending the data");
     thread::scope(|scope| {
-        let send = |name: &String, copy: Copier| {
+        let send = |name: &String, parts| {
             let node = hosts.named(name).ok_or(io::ErrorKind::NotConnected.into());
-            let result = node.and_then(|node| upload_to(node, copy, source, &sent));
+            let result = node.and_then(|node| upload_to(node, parts, source));
             result.map_err(|error| format!("cannot send the data to node {name}: {error}"))
         };
-        let copiers = names.iter().zip(upload.copiers(names.len()));
-        let uploads =
-            Vec::from_iter(copiers.map(|(name, copy)| scope.spawn(move || send(name, copy))));
-        while uploads.iter().any(|upload| !upload.is_finished()) {
-            progress.show(|| match sent.load(Ordering::Relaxed) {
-                sent if sent < total => {
-                    format!("sending the data: {} % of {}", sent * 100 / total, rounded_size(total))
-                }
-                _ => "the nodes are verifying the data".to_owned(),
-            });
-            thread::sleep(POLL_INTERVAL);
-        }
-        uploads.into_iter().try_for_each(|upload| upload.join().expect("it does not panic"))
+        let (senders, uploads): (Vec<_>, Vec<_>) = names
+            .iter()
+            .map(|name| {
+                let (sender, parts) = mpsc::sync_channel(MAX_QUEUED_PARTS);
+                (sender, scope.spawn(move || send(name, parts)))
+            })
+            .unzip();
+        let show = |sent: u64| {
+            let (share, size) =
+                (sent.min(source.size) * 100 / source.size, rounded_size(source.size));
+            progress.show(|| format!("sending the data: {share} % of {size}"));
+        };
+        let mut out = Broadcast { senders, buffer: Vec::new(), sent: 0, show };
+        let written = upload.write_to(&mut out).and_then(|_| out.finish());
+        drop(out);
+        progress.begin("the nodes are verifying the data");
+        uploads.into_iter().try_for_each(|upload| upload.join().expect("it does not panic"))?;
+        written.map_err(|error| format!("cannot read the data: {error}"))
     })
 }
 
-fn upload_to(node: &Answer, copy: Copier, source: &HeldState, sent: &AtomicU64) -> io::Result<()> {
-    let HeldState { state, size, .. } = *source;
-    let max_bytes = node.max_request().saturating_sub(REQUEST_OVERHEAD).clamp(1, MAX_CHUNK_BYTES);
-    let mut client = Client::connect(&node.address, TIMEOUT)?;
-    call(&mut client, Transfer::Discard)?;
-    let file = UploadedFile { client: &mut client, state, offset: 0, max_bytes, sent };
-    let mut out = BufWriter::with_capacity(max_bytes as usize, file);
-    let copied = copy(&mut out).and_then(|()| out.flush());
-    drop(out.into_parts()); // otherwise it would try again after an error
-    copied?;
-    client.set_timeout(TIMEOUT + Duration::from_secs(size / MIN_VERIFY_RATE))?;
-    call(&mut client, Transfer::Verify { state }).map(drop)
+/// Passes what is written to the threads that upload it, in parts. An empty part marks the end.
+struct Broadcast<F> {
+    senders: Vec<SyncSender<Arc<Vec<u8>>>>,
+    buffer: Vec<u8>,
+    sent: u64,
+    /// Gets the number of bytes that were passed on.
+    show: F,
 }
 
-/// The file at a node to which a backup is written. Each write is one request.
-struct UploadedFile<'a> {
-    client: &'a mut Client,
-    state: u64,
-    offset: u64,
-    max_bytes: u64,
-    /// Counts the bytes for all nodes.
-    sent: &'a AtomicU64,
+impl<F: FnMut(u64)> Broadcast<F> {
+    /// Fails if a thread has ended, which then tells why.
+    fn send_buffer(&mut self) -> io::Result<()> {
+        let part = Arc::new(mem::replace(&mut self.buffer, Vec::with_capacity(MAX_CHUNK_BYTES)));
+        self.sent += part.len() as u64;
+        (self.show)(self.sent);
+        self.senders.iter().try_for_each(|to| to.send(Arc::clone(&part))).map_err(io::Error::other)
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        self.flush()?;
+        self.send_buffer()
+    }
 }
 
-impl Write for UploadedFile<'_> {
+impl<F: FnMut(u64)> Write for Broadcast<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let (state, offset, length) =
-            (self.state, self.offset, bytes.len().min(self.max_bytes as usize));
-        call(self.client, Transfer::Upload { state, offset, bytes: bytes[..length].to_vec() })?;
-        self.offset += length as u64;
-        self.sent.fetch_add(length as u64, Ordering::Relaxed);
+        if self.buffer.len() == MAX_CHUNK_BYTES {
+            self.send_buffer()?;
+        }
+        let length = bytes.len().min(MAX_CHUNK_BYTES - self.buffer.len());
+        self.buffer.extend_from_slice(&bytes[..length]);
         Ok(length)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        if self.buffer.is_empty() { Ok(()) } else { self.send_buffer() }
     }
+}
+
+/// Uploads the parts. If they stop before their end, another thread has the error.
+fn upload_to(node: &Answer, parts: Receiver<Arc<Vec<u8>>>, source: &HeldState) -> io::Result<()> {
+    let HeldState { state, size, .. } = *source;
+    let max_bytes = node.max_request().saturating_sub(REQUEST_OVERHEAD).max(1) as usize;
+    let (mut client, mut offset) = (Client::connect(&node.address, TIMEOUT)?, 0);
+    call(&mut client, Transfer::Discard)?;
+    for part in parts {
+        if part.is_empty() {
+            client.set_timeout(TIMEOUT + Duration::from_secs(size / MIN_VERIFY_RATE))?;
+            call(&mut client, Transfer::Verify { state })?;
+        }
+        for bytes in part.chunks(max_bytes) {
+            call(&mut client, Transfer::Upload { state, offset, bytes: bytes.to_vec() })?;
+            offset += bytes.len() as u64;
+        }
+    }
+    Ok(())
 }
 
 /// Tells all nodes to delete their uploads. A node that misses this deletes its upload at its next
