@@ -505,3 +505,21 @@ also_embedded![
     a_backup_under_load_has_all_that_was_answered_as_it_was_at_one_moment,
     a_node_that_is_cut_off_makes_no_backup,
 ];
+
+#[test]
+fn a_snapshot_is_read_while_it_is_written() {
+    let cluster = Cluster::start_new(1, CALM);
+    let client = &mut cluster.client(cluster.leader());
+    assert_eq!(ask(client, &["SETRANGE", "first", "9000000", "x"]), Reply::Integer(9_000_001));
+    let begun = ask(client, &["RAFT.BACKUP", "BEGIN", "COMPARE", "GROWING"]);
+    assert!(matches!(&begun, Reply::Array(it) if it[1] == Reply::Integer(0)), "{begun:?}");
+    let mut file = tempfile::NamedTempFile::new().expect("a file");
+    while let Reply::Array(part) = ask(client, &["RAFT.BACKUP", "READ"])
+        && let Reply::Bulk(bytes) = &part[1]
+        && !bytes.is_empty()
+    {
+        file.write_all(bytes).expect("room");
+    }
+    let inspected = raft().arg("inspect").arg(file.path()).output().expect("it runs");
+    assert!(done(&inspected).contains("1 key"), "{inspected:?}");
+}

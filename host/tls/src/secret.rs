@@ -197,13 +197,13 @@ impl ClientCertVerifier for Key {
 
 #[cfg(test)]
 mod tests {
-    use rustls::{ClientConnection, Connection, ServerConnection};
+    use rustls::{ClientConnection, Connection, NamedGroup, ServerConnection};
 
     use super::*;
     use crate::name_of;
 
-    /// Returns whether both ends complete a handshake.
-    fn meet(outgoing: Arc<ClientConfig>, incoming: Arc<ServerConfig>) -> bool {
+    /// Returns the group of the key exchange, if both ends complete a handshake.
+    fn meet(outgoing: Arc<ClientConfig>, incoming: Arc<ServerConfig>) -> Option<NamedGroup> {
         let mut from =
             Connection::from(ClientConnection::new(outgoing, name_of(None).unwrap()).unwrap());
         let mut to = Connection::from(ServerConnection::new(incoming).unwrap());
@@ -211,12 +211,17 @@ mod tests {
             let mut bytes = Vec::new();
             while from.write_tls(&mut bytes).unwrap() > 0 {}
             to.read_tls(&mut &*bytes).unwrap();
-            if to.process_new_packets().is_err() {
-                return false;
-            }
+            to.process_new_packets().ok()?;
             (from, to) = (to, from);
         }
-        !from.is_handshaking() && !to.is_handshaking()
+        let is_complete = !from.is_handshaking() && !to.is_handshaking();
+        Some(to.negotiated_key_exchange_group().filter(|_| is_complete)?.name())
+    }
+
+    #[test]
+    fn a_handshake_uses_the_fast_curve() {
+        let Proof { incoming, outgoing } = Key::of(&draw()).proof("peers");
+        assert_eq!(meet(outgoing, incoming), Some(NamedGroup::X25519));
     }
 
     #[test]
@@ -231,10 +236,10 @@ mod tests {
             caller.client_auth_cert_resolver =
                 Arc::new(AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&shown)));
             called.cert_resolver = Arc::new(AlwaysResolvesServerRawPublicKeys::new(shown));
-            assert_eq!(meet(caller.into(), Arc::clone(&ours.incoming)), is_let_in);
-            assert_eq!(meet(Arc::clone(&ours.outgoing), called.into()), is_let_in);
+            assert_eq!(meet(caller.into(), Arc::clone(&ours.incoming)).is_some(), is_let_in);
+            assert_eq!(meet(Arc::clone(&ours.outgoing), called.into()).is_some(), is_let_in);
         }
-        assert!(!meet(ours.outgoing, key.proof("clients").incoming));
+        assert_eq!(meet(ours.outgoing, key.proof("clients").incoming), None);
     }
 
     /// Nodes of all versions must derive the same key. The name was computed with OpenSSL.

@@ -4,7 +4,7 @@ use messages::{AppendEntriesReply, AppendOutcome, Content, Learner, Membership, 
 use servers::group::admin::requests::Order;
 use states::Micros;
 
-use crate::bench::Bench;
+use crate::bench::{Bench, query};
 
 const STANDBY: NodeId = NodeId(4);
 
@@ -41,6 +41,21 @@ fn a_detached_standby_keeps_its_log_and_the_leader_tells_its_lag() {
     bench.server_mut(4).detach(false);
     bench.run_for(3_000);
     assert_eq!(lag(&bench), Micros(0));
+}
+
+#[test]
+fn a_detached_node_stops_without_waiting_for_its_peers() {
+    for node in [1, 2] {
+        let mut bench = with_a_standby();
+        bench.server_mut(node).detach(true);
+        let token = bench.submit(node, vec![query("")]);
+        bench.run_for(10);
+        assert!(bench.outcome(token).is_none());
+        bench.server_mut(node).prepare_for_shutdown();
+        assert!(bench.server(node).is_drained(), "node {node}");
+        bench.run_for(1);
+        assert!(bench.outcome(token).is_some(), "node {node}");
+    }
 }
 
 #[test]

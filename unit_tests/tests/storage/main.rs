@@ -5,6 +5,7 @@ mod backups;
 mod child_processes;
 mod committed;
 mod damage;
+mod early_restore;
 mod full_disk;
 mod locking;
 mod log;

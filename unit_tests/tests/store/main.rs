@@ -34,6 +34,7 @@ mod scripts;
 mod sessions;
 mod sessions_library;
 mod sessions_snapshot;
+mod snapshot_scan;
 mod staging;
 mod streams;
 mod table;

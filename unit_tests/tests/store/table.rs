@@ -222,6 +222,18 @@ fn grows_and_shrinks_element_by_element() {
     both.check();
 }
 
+#[test]
+fn a_frozen_copy_is_visited_in_place_while_the_table_changes() {
+    for hash in HASHES {
+        let mut both = Both::new(hash);
+        (0..2_000).for_each(|key| both.put(key, key));
+        (0..2_000).step_by(3).for_each(|key| both.remove(key));
+        let (visited, expected) = (both.table.freeze_map(|_| (), Element::clone), both.sorted());
+        (0..2_500).for_each(|key| both.put(key, 7));
+        assert_holds(visited, &expected);
+    }
+}
+
 /// More elements share a bucket than the bucket can find quickly.
 #[test]
 fn a_crowd_of_one_hash_is_found_changed_and_removed() {

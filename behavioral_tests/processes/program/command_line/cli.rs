@@ -1,7 +1,7 @@
 //! `raft cli`, against fake nodes.
 
 use std::io::Write;
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 
 use testbed::fake::FakeServer;
 
@@ -76,6 +76,42 @@ fn cli_tells_a_refusal_by_its_exit_code() {
     assert_eq!((code(&wrong), stderr(&wrong)), (1, ""));
 }
 
+fn run_lines(at: &str, lines: &str) -> Output {
+    let mut child = raft()
+        .args(["cli", "--at", at])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("it runs");
+    child.stdin.take().expect("a pipe").write_all(lines.as_bytes()).expect("written");
+    child.wait_with_output().expect("it ends")
+}
+
+/// The first line opens the session, and the others form a pipeline, whose node dies after `b`.
+#[test]
+fn cli_repeats_no_line_of_a_lost_pipeline_after_a_later_write() {
+    let dying = FakeServer::start(|words| match words.last().map(String::as_str) {
+        Some("a" | "b") => Some(b":1\r\n".to_vec()),
+        _ => opens(words),
+    });
+    let other = FakeServer::start(|words| {
+        Some(match (words[0].as_str(), words.get(2).map(String::as_str)) {
+            ("RAFT.OUTCOME", Some("4")) => "*2\r\n+applied\r\n:4\r\n",
+            ("RAFT.OUTCOME", _) => "*1\r\n+not-applied\r\n",
+            _ => ":7\r\n",
+        })
+    });
+    let lines = "incr a\nincr b\nincr c\nget c\nincr d\nstrlen d\nincr e\n";
+    let output = run_lines(&format!("{},{}", dying.address, other.address), lines);
+    let printed = Vec::from_iter(stdout(&output).lines().filter_map(|it| it.split(' ').next()));
+    assert_eq!(printed, ["1", "1", "CLUSTERDOWN", "", "TRYAGAIN", "", "4", "7", "7"]);
+    assert_eq!(code(&output), 1);
+    let outcomes = [5, 4, 3].map(|number| format!("RAFT.OUTCOME 1024 {number}"));
+    assert_eq!(other.received_commands()[1..4], outcomes);
+    assert_eq!(other.received_commands()[4..6], ["strlen d", "RAFT.DO 1024 6 incr e"]);
+}
+
 #[test]
 fn cli_runs_the_lines_of_its_input() {
     let node = FakeServer::start(|words| {
@@ -85,15 +121,7 @@ fn cli_runs_the_lines_of_its_input() {
         })
     });
     let lines = "echo 'a b'\n\nbad\necho \"x\\x41\"\necho \"open\nquit\necho never\n";
-    let mut child = raft()
-        .args(["cli", "--at", &node.address])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("it runs");
-    child.stdin.take().expect("a pipe").write_all(lines.as_bytes()).expect("written");
-    let output = child.wait_with_output().expect("it ends");
+    let output = run_lines(&node.address, lines);
     assert_eq!(stdout(&output), "a b\nERR bad\n\nxA\n");
     assert_eq!(stderr(&output), "raft: a closing quote is missing\n");
     assert_eq!(code(&output), 1, "a line failed");
