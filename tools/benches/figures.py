@@ -41,7 +41,7 @@ def growth(options: Options, *words: str) -> str:
         "run",
         "--quiet",
         "--profile",
-        "counts",
+        "optimized",
         "--package",
         "benches",
         "--bin",

@@ -206,7 +206,7 @@ impl Cluster {
     /// Sends commands at once over the open connection, and returns their replies: fewer if it
     /// breaks. The commands must not change the connection's state. Returns `None`, and sends
     /// nothing, without a connection or during a transaction.
-    pub(crate) fn pipeline(&mut self, commands: &[Vec<&[u8]>]) -> Option<Vec<Reply>> {
+    pub(crate) fn pipeline(&mut self, commands: &[Vec<Vec<u8>>]) -> Option<Vec<Reply>> {
         let is_plain = self.transaction_state() == TransactionState::Nothing && !self.lost.0;
         let mut client = self.client.take_if(|_| is_plain)?;
         let replies = match client.send_all(commands) {

@@ -11,7 +11,7 @@ use servers::group::apply::sessions::WINDOW;
 use store::arguments::{self, Arguments};
 use store::rows::{self, Row};
 
-pub use self::pipelines::{MAX_PIPELINE, may_be_pipelined};
+pub use self::pipelines::{MAX_PIPELINE, PipelineKind};
 use crate::cluster::{Cluster, ClusterError};
 use crate::{Reply, TRANSACTION_LOST, TransactionState};
 

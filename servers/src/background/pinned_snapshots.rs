@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::group::api::Snapshot;
 
-/// An installed snapshot that is not removed as long as this handle or a clone exists.
+/// A snapshot that is not removed as long as this handle or a clone exists.
 #[derive(Clone, Debug)]
 pub struct PinnedSnapshot {
     /// The snapshot.
@@ -34,7 +34,7 @@ impl PinnedSnapshot {
     }
 }
 
-/// A request for a part of an installed snapshot, and the channel for its bytes.
+/// A request for a part of a snapshot, and the channel for its bytes.
 #[derive(Debug)]
 pub struct PartRequest {
     pub(crate) held: PinnedSnapshot,

@@ -88,7 +88,7 @@ fn run_lines(at: &str, lines: &str) -> Output {
     child.wait_with_output().expect("it ends")
 }
 
-/// The first line opens the session, and the others form a pipeline, whose node dies after `b`.
+/// The first line opens the session, and the next writes form a pipeline, whose node dies after `b`.
 #[test]
 fn cli_repeats_no_line_of_a_lost_pipeline_after_a_later_write() {
     let dying = FakeServer::start(|words| match words.last().map(String::as_str) {
@@ -102,14 +102,14 @@ fn cli_repeats_no_line_of_a_lost_pipeline_after_a_later_write() {
             _ => ":7\r\n",
         })
     });
-    let lines = "incr a\nincr b\nincr c\nget c\nincr d\nstrlen d\nincr e\n";
+    let lines = "incr a\nincr b\nincr c\nincr d\nincr e\nget e\n";
     let output = run_lines(&format!("{},{}", dying.address, other.address), lines);
     let printed = Vec::from_iter(stdout(&output).lines().filter_map(|it| it.split(' ').next()));
-    assert_eq!(printed, ["1", "1", "CLUSTERDOWN", "", "TRYAGAIN", "", "4", "7", "7"]);
+    assert_eq!(printed, ["1", "1", "CLUSTERDOWN", "", "4", "7", "7"]);
     assert_eq!(code(&output), 1);
     let outcomes = [5, 4, 3].map(|number| format!("RAFT.OUTCOME 1024 {number}"));
     assert_eq!(other.received_commands()[1..4], outcomes);
-    assert_eq!(other.received_commands()[4..6], ["strlen d", "RAFT.DO 1024 6 incr e"]);
+    assert_eq!(other.received_commands()[4..6], ["RAFT.DO 1024 6 incr e", "get e"]);
 }
 
 #[test]

@@ -12,140 +12,100 @@ use crate::Reply;
 /// Maximum number of commands in a pipeline.
 pub const MAX_PIPELINE: usize = WINDOW as usize;
 
-const LOST_READ: &str = "TRYAGAIN the connection was lost before this read was answered";
+/// What all commands of a pipeline do. The two are not mixed, since a node may answer a read before
+/// an earlier write that has timed out is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PipelineKind {
+    /// They only read.
+    Reads,
+    /// They write.
+    Writes,
+}
 
-/// Returns whether a command may be part of a pipeline: it leaves the connection as it is, answers
-/// at once, and has no effect if it fails.
-pub fn may_be_pipelined<W: AsRef<[u8]>>(words: &[W]) -> bool {
-    command_of(words).is_some_and(|row| {
+impl PipelineKind {
+    /// Returns the kind of pipeline that a command may be part of, if it leaves the connection as
+    /// it is, answers at once, and has no effect if it fails.
+    pub fn of<W: AsRef<[u8]>>(words: &[W]) -> Option<PipelineKind> {
+        let row = command_of(words).filter(|row| !row.may_block())?;
         let categories = row.categories();
-        (categories.intersects(READ) || categories.intersects(WRITE))
-            && !categories.intersects(SCRIPTING)
-            && !row.may_block()
-    })
+        (categories.intersects(READ.union(WRITE)) && !categories.intersects(SCRIPTING))
+            .then_some(if row.is_write() { PipelineKind::Writes } else { PipelineKind::Reads })
+    }
 }
 
 impl SessionClient {
-    /// Sends commands that [may be pipelined](may_be_pipelined), and returns the replies to the
-    /// first ones, perhaps to none. The others have had no effect, and are left to
-    /// [`call`](Self::call), which connects, opens sessions and retries.
-    pub fn pipeline<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Vec<Reply> {
-        let (numbers, before) = (self.number_writes(commands), self.session);
-        let id = before.map_or(0, |session| session.id);
-        let texts =
-            Vec::from_iter(numbers.iter().map(|it| Some([id, (*it)?].map(|it| it.to_string()))));
-        let requests = Vec::from_iter(texts.iter().zip(commands).map(|(texts, words)| {
-            let prefix = texts.iter().flat_map(|[id, number]| ["RAFT.DO", id, number]);
-            Vec::from_iter(prefix.map(str::as_bytes).chain(words.iter().map(AsRef::as_ref)))
+    /// Sends commands of one kind, and returns the replies to the first ones, perhaps to none. The
+    /// others have had no effect, and are left to [`call`](Self::call), which connects, opens
+    /// sessions and retries.
+    pub fn pipeline(&mut self, kind: PipelineKind, commands: &[Vec<Vec<u8>>]) -> Vec<Reply> {
+        match (kind, self.session.filter(Session::is_usable)) {
+            (PipelineKind::Reads, _) => {
+                let replies = self.cluster.pipeline(commands).into_iter().flatten();
+                replies.take_while(|reply| !matches!(reply, Reply::Error(_))).collect()
+            }
+            (PipelineKind::Writes, Some(session)) => self.write_all(session, commands),
+            (PipelineKind::Writes, None) => Vec::new(),
+        }
+    }
+
+    fn write_all(&mut self, mut session: Session, commands: &[Vec<Vec<u8>>]) -> Vec<Reply> {
+        let numbers = Vec::from_iter(
+            (session.number + 1..=session.last_logged + WINDOW as i64).take(commands.len()),
+        );
+        let requests = Vec::from_iter(numbers.iter().zip(commands).map(|(number, words)| {
+            let prefix = ["RAFT.DO".to_owned(), session.id.to_string(), number.to_string()];
+            [&prefix.map(String::into_bytes)[..], words].concat()
         }));
         let Some(received) = self.cluster.pipeline(&requests) else { return Vec::new() };
-        let mut replies = Vec::from_iter(received.into_iter().map(Some));
-        replies.resize(numbers.len(), None);
-        if let (Some(session), Some(&number)) = (before, numbers.iter().flatten().last()) {
-            let session = Session { number, last_used: Instant::now(), ..session };
-            self.session = Some(self.resolve_writes(session, &numbers, &mut replies));
-        }
-        let replies = replies.into_iter().map(|it| it.unwrap_or(Reply::Error(LOST_READ.into())));
-        let mut replies = Vec::from_iter(replies);
-        replies.truncate(count_final(&replies, &numbers));
-        replies
-    }
-
-    /// Returns the number in the session for each write, and `None` for each read. Ends before the
-    /// first write for which the session has no number.
-    fn number_writes<W: AsRef<[u8]>>(&self, commands: &[Vec<W>]) -> Vec<Option<i64>> {
-        let mut session = self.session;
-        Vec::from_iter(commands.iter().map_while(|words| {
-            if !command_of(words)?.is_write() {
-                return Some(None);
-            }
-            let session = session.as_mut().filter(|session| session.is_usable())?;
-            session.number += 1;
-            Some(Some(session.number))
-        }))
-    }
-
-    /// Asks for the outcome of each write without a definite reply. The last comes first, since
-    /// asking prevents a write: so none that is still on its way can follow a prevented one.
-    fn resolve_writes(
-        &mut self,
-        mut session: Session,
-        numbers: &[Option<i64>],
-        replies: &mut [Option<Reply>],
-    ) -> Session {
-        let mut is_answering = true;
-        for (number, reply) in numbers.iter().zip(replies).rev() {
-            let Some(number) = *number else { continue };
-            let reply = match reply {
-                Some(reply) if !is_uncertain(reply) => reply,
-                _ if is_answering => {
-                    reply.insert(self.query_outcome(Session { number, ..session }))
-                }
-                _ => reply.insert(uncertain_reply(session.id, number)),
+        (session.number, session.last_used) =
+            (session.number + numbers.len() as i64, Instant::now());
+        let (mut replies, mut is_answering) = (Vec::new(), true);
+        // The last comes first, since asking for an outcome prevents the write. So no write that is
+        // still on its way can follow a prevented one.
+        for (place, number) in numbers.into_iter().enumerate().rev() {
+            let reply = match received.get(place) {
+                Some(reply) if !is_uncertain(reply) => reply.clone(),
+                _ if is_answering => self.query_outcome(Session { number, ..session }),
+                _ => uncertain_reply(session.id, number),
             };
-            if is_uncertain(reply) {
+            if is_uncertain(&reply) {
                 (is_answering, session.has_unknown_outcome) = (false, true);
             } else if !matches!(reply, Reply::Error(_)) {
                 session.last_logged = session.last_logged.max(number);
             }
+            // The failed writes at the end can run again: the pipeline or its node may be the cause.
+            if !replies.is_empty() || may_have_effect(&reply) {
+                replies.push(reply);
+            }
         }
-        session
+        self.session = Some(session);
+        replies.reverse();
+        replies
     }
 }
 
-/// Returns how many of the first replies are final. After the last write that may have had an
-/// effect, the commands from the first error on can run again: the error may be due to the pipeline
-/// or to its node.
-fn count_final(replies: &[Reply], numbers: &[Option<i64>]) -> usize {
-    let may_have_effect = |(reply, number): (&Reply, &Option<i64>)| match reply {
-        Reply::Error(text) => {
-            number.is_some() && (is_uncertain(reply) || text.starts_with("APPLIED"))
-        }
-        _ => number.is_some(),
-    };
-    let ordered = replies.iter().zip(numbers).rposition(may_have_effect).map_or(0, |last| last + 1);
-    ordered + replies[ordered..].iter().take_while(|it| !matches!(it, Reply::Error(_))).count()
+fn may_have_effect(reply: &Reply) -> bool {
+    let Reply::Error(text) = reply else { return true };
+    is_uncertain(reply) || text.starts_with("APPLIED")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Capitals are writes. Each has succeeded (`w`, `r`), failed (`e`), an unknown outcome (`u`),
-    /// or was applied without its reply being kept (`a`).
-    #[test]
-    fn no_command_runs_again_before_a_write_that_may_have_had_an_effect() {
-        for (pipeline, expected) in [
-            ("WWr", 3),
-            ("WEE", 1),
-            ("EWE", 2),
-            ("WrerE", 2),
-            ("eWe", 2),
-            ("EUE", 2),
-            ("EAr", 3),
-            ("er", 0),
-        ] {
-            let replies = Vec::from_iter(pipeline.to_lowercase().chars().map(|it| match it {
-                'e' => Reply::Error("CLUSTERDOWN not applied".into()),
-                'u' => uncertain_reply(1, 1),
-                'a' => Reply::Error("APPLIED as number 1 of session 1, once".into()),
-                _ => Reply::Integer(1),
-            }));
-            let numbers = Vec::from_iter(pipeline.chars().map(|it| it.is_uppercase().then_some(1)));
-            assert_eq!(count_final(&replies, &numbers), expected, "{pipeline}");
-        }
-    }
-
     #[test]
     fn only_commands_on_data_that_answer_at_once_are_pipelined() {
-        for line in ["SET k v", "get k", "del k", "flushall", "xadd s * f v", "dbsize"] {
-            assert!(may_be_pipelined(&Vec::from_iter(line.split(' '))), "{line}");
-        }
-        let others = ["select 1", "multi", "watch k", "blpop k 0", "eval return 0", "auth x"];
-        for line in
-            others.into_iter().chain(["subscribe c", "wait 1 0", "quit", "get", "fcall f 0"])
-        {
-            assert!(!may_be_pipelined(&Vec::from_iter(line.split(' '))), "{line}");
-        }
+        let kinds = |lines: &str| {
+            Vec::from_iter(
+                lines.split(", ").map(|it| PipelineKind::of(&Vec::from_iter(it.split(' ')))),
+            )
+        };
+        assert_eq!(
+            kinds("SET k v, del k, flushall, xadd s * f v"),
+            [Some(PipelineKind::Writes); 4]
+        );
+        assert_eq!(kinds("get k, dbsize"), [Some(PipelineKind::Reads); 2]);
+        assert_eq!(kinds("select 1, multi, watch k, auth x, subscribe c, quit, get"), [None; 7]);
+        assert_eq!(kinds("blpop k 0, wait 1 0, eval return 0, fcall_ro f 0"), [None; 4]);
     }
 }

@@ -7,7 +7,7 @@ use std::iter;
 use std::path::PathBuf;
 
 use client::cluster::ClusterError;
-use client::session_client::{MAX_PIPELINE, SessionClient, may_be_pipelined};
+use client::session_client::{MAX_PIPELINE, PipelineKind, SessionClient};
 use client::{Reply, render};
 use console::exit::{self, Failure};
 use console::print;
@@ -103,11 +103,12 @@ fn run_stdin_lines(cluster: &mut SessionClient, format: ReplyFormat) -> anyhow::
     'input: while let Some(line) = input.by_ref().lines().next() {
         let mut lines = vec![render::split_words(&line?)];
         if let [Ok(first)] = &lines[..]
-            && may_be_pipelined(first)
+            && let Some(kind) = PipelineKind::of(first)
         {
             let mut commands = vec![first.clone()];
-            commands.extend(iter::from_fn(|| take_pipelined(&mut input)).take(MAX_PIPELINE - 1));
-            let replies = cluster.pipeline(&commands);
+            commands
+                .extend(iter::from_fn(|| take_pipelined(&mut input, kind)).take(MAX_PIPELINE - 1));
+            let replies = cluster.pipeline(kind, &commands);
             replies.iter().try_for_each(|reply| format.print(reply))?;
             failed |= replies.iter().any(|reply| matches!(reply, Reply::Error(_)));
             lines = commands.drain(replies.len()..).map(Ok).collect();
@@ -123,12 +124,13 @@ fn run_stdin_lines(cluster: &mut SessionClient, format: ReplyFormat) -> anyhow::
     if failed { Err(Failure::quiet(exit::FAILED).into()) } else { Ok(()) }
 }
 
-/// Takes the next line if it has already arrived, and may be pipelined. A program that writes one
+/// Takes the next line if it has already arrived, and is of this kind. A program that writes one
 /// line at a time may be waiting for the last reply.
-fn take_pipelined(input: &mut BufReader<impl Read>) -> Option<Vec<Vec<u8>>> {
+fn take_pipelined(input: &mut BufReader<impl Read>, kind: PipelineKind) -> Option<Vec<Vec<u8>>> {
     let end = input.buffer().iter().position(|byte| *byte == b'\n')? + 1;
     let line = input.buffer()[..end].lines().next()?.ok()?;
-    let words = render::split_words(&line).ok().filter(|words| may_be_pipelined(words))?;
+    let words =
+        render::split_words(&line).ok().filter(|words| PipelineKind::of(words) == Some(kind))?;
     input.consume(end);
     Some(words)
 }

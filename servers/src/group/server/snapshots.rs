@@ -86,8 +86,11 @@ impl<M: StateMachine> Server<M> {
     /// Returns two equal copies of the state, which must be between entries.
     pub(crate) fn state_copies(&mut self) -> Option<(SnapshotMeta, [Box<dyn Chunks>; 2])> {
         let meta = meta_at_applied_index(self.raft.replica.log(), &self.applier);
-        let meta =
-            meta.filter(|_| !self.replica().is_witness() && self.applier.deployment.may_store())?;
+        let may_copy = match self.snapshots.on_disk_machine_exports {
+            Some(_) => self.applier.deployment.is_trusted(), // as for an export: it has no checks
+            None => self.applier.deployment.may_store(),
+        };
+        let meta = meta.filter(|_| may_copy && !self.replica().is_witness())?;
         Some((meta, [self.applier.export(), self.applier.export()]))
     }
 
