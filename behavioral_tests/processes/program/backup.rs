@@ -508,7 +508,7 @@ also_embedded![
 
 #[test]
 fn a_snapshot_is_read_while_it_is_written() {
-    let cluster = Cluster::start_new(1, CALM);
+    let cluster = Cluster::start_new(1, &CALM);
     let client = &mut cluster.client(cluster.leader());
     assert_eq!(ask(client, &["SETRANGE", "first", "9000000", "x"]), Reply::Integer(9_000_001));
     let begun = ask(client, &["RAFT.BACKUP", "BEGIN", "COMPARE", "GROWING"]);

@@ -24,6 +24,9 @@ struct Reporter(Sender<u8>);
 impl StateMachine for Reporter {
     fn apply(&mut self, _: Applied, _: &[u8], _: &mut Vec<u8>) {}
     fn query(&self, _: &[u8], _: &mut Vec<u8>) {}
+    fn digest(&self) -> u64 {
+        0
+    }
     fn fresh(&self) -> Reporter {
         unimplemented!("the test creates all machines")
     }
