@@ -1,7 +1,7 @@
 //! A scan of a snapshot reports the same as the store that a node would restore from it.
 
-use machine::{Applied, StateMachine};
 use messages::{Level, LogIndex, LogTime};
+use servers::machine::{Applied, StateMachine};
 use store::snapshot_scan::SnapshotScan;
 use store::{Store, arguments};
 
@@ -17,7 +17,11 @@ fn a_scan_has_the_count_the_digests_and_the_memory_of_the_store() {
         let (at, mut reply) =
             (Applied { index: LogIndex(index), place: 0, time: LogTime(index) }, Vec::new());
         store.advance(at);
-        store.apply(at, &arguments::encode(line.split(' ').map(str::as_bytes)), &mut reply);
+        store.apply(
+            at,
+            &arguments::encode(Vec::from_iter(line.split(' ').map(str::as_bytes))),
+            &mut reply,
+        );
         assert!(!reply.starts_with(b"-") && reply != b":0\r\n", "{}", reply.escape_ascii());
     }
     let (mut chunks, mut scan, mut rest) =
