@@ -22,6 +22,7 @@ mod keys;
 mod lcs;
 pub(crate) mod link;
 mod lists;
+pub(crate) mod prefetch;
 mod random_elements;
 pub(crate) mod row;
 mod scan;

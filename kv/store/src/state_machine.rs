@@ -10,7 +10,6 @@ pub mod export;
 pub mod lane_commands;
 pub mod memory_commands;
 pub mod parameter_commands;
-pub(crate) mod prefetch;
 mod profiling;
 pub mod rdb_loading;
 mod requests;
@@ -26,7 +25,7 @@ use machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
 use messages::{Level, LogIndex, LogTime};
 
 use crate::commands::link::replicated_commands;
-use crate::commands::{databases, table};
+use crate::commands::{databases, prefetch, table};
 use crate::events::script_flushes::ScriptFlush;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::state::RandomCounters;

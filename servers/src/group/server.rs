@@ -34,19 +34,19 @@ mod parts;
 mod read_only_turns;
 mod reads;
 mod requests;
+mod shutdown;
 mod slow_machine;
 mod snapshots;
 pub mod status;
 
 use messages::{Content, Entry, LogTime, Message, NodeId, Term};
-use states::{DiskReadRange, Effects, Input, Raft, Replica, Role, Time, WallTime, Write};
+use states::{DiskReadRange, Effects, Input, Raft, Replica, Time, WallTime, Write};
 
 pub use self::events::Event;
 use self::read_only_turns::BookkeepingSchedule;
 use crate::group::admin::AdminTables;
 use crate::group::admin::requests::ADMIN_REQUEST;
 use crate::group::admission::Admission;
-use crate::group::api::Outcome;
 use crate::group::apply::applier::{Applier, Change};
 use crate::group::apply::replay::Replay;
 use crate::group::background::BackgroundTask;
@@ -55,13 +55,10 @@ use crate::group::health::HealthTables;
 use crate::group::integrity::DataChecks;
 use crate::group::integrity::local_state::HealthEvent;
 use crate::group::leadership::LeadershipTables;
-use crate::group::leadership::choice::Choice;
 use crate::group::outbox::{Job, Outbox, Parcels};
 use crate::group::peers::Peers;
 use crate::group::requests::RequestTables;
 use crate::group::requests::no_ops::NO_OP;
-use crate::group::requests::pending::RequestStage;
-use crate::group::requests::proposals::refused;
 pub use crate::group::settings::{ServerSettings, WITNESS_LOG};
 use crate::group::snapshots::{ReplicatedState, SnapshotState};
 use crate::group::trace;
@@ -328,57 +325,6 @@ impl<M: StateMachine> Server<M> {
     /// Returns whether `apply` stopped because its budget was used up.
     pub fn has_more_to_apply(&self) -> bool {
         self.applier.has_more(self.last_applicable_index())
-    }
-
-    /// Prepares for a shutdown by starting a leadership transfer if this node is the leader. The
-    /// node keeps serving requests until
-    /// [`stop_accepting_requests`](Server::stop_accepting_requests). May be called repeatedly.
-    pub fn prepare_for_shutdown(&mut self) {
-        if self.settings.is_detached {
-            self.time_out_all_clients(); // no peer will answer
-        }
-        if !std::mem::replace(&mut self.admin.is_retiring, true)
-            && self.state().role() == Role::Leader
-        {
-            // Record how far the followers' logs reach while this node, as leader, still knows.
-            self.health.handshake.exchange_log_positions(&self.raft);
-            self.transfer_if_outranked(None);
-        }
-    }
-
-    /// Stops accepting client requests. New requests, and pending ones that have not been passed to
-    /// Raft or forwarded yet, are rejected with `Stopped`. A leader also starts a leadership
-    /// transfer.
-    pub fn stop_accepting_requests(&mut self) {
-        self.prepare_for_shutdown();
-        if !std::mem::replace(&mut self.admin.is_stopping, true) {
-            self.health.handshake.exchange_log_positions(&self.raft);
-        }
-        for id in self.requests.pending.of_clients() {
-            if let RequestStage::Unplaced { .. } = self.requests.pending[id].stage {
-                self.reply(id, refused(&self.requests.pending[id], Outcome::Stopped));
-            }
-        }
-    }
-
-    /// Returns whether the server has no work in flight and can shut down: no request is pending,
-    /// no large reply is being sent to a peer, no leadership transfer from this node is in
-    /// progress or due, and no handshake message is waiting to be sent. A detached node could
-    /// finish none of these.
-    pub fn is_drained(&self) -> bool {
-        self.settings.is_detached
-            || (self.requests.pending.count() == 0
-                && self.requests.long_replies.count() == 0
-                && !(self.state().role() == Role::Leader && self.admin.requests.has_transfer())
-                && self.choose_leader(None) == Choice::Stay
-                && !self.health.handshake.has_more())
-    }
-
-    /// Fails every pending client request as if it had timed out.
-    pub fn time_out_all_clients(&mut self) {
-        for id in self.requests.pending.of_clients() {
-            self.time_out(id);
-        }
     }
 
     /// On the leader, proposes the command of the state machine's earliest timer if it is due.

@@ -15,6 +15,7 @@ mod monitor;
 mod newer;
 mod notifications;
 mod parity;
+mod pipelines;
 mod protocol;
 mod proxied;
 mod random_collections;

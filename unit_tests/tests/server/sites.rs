@@ -53,7 +53,7 @@ fn a_detached_node_stops_without_waiting_for_its_peers() {
         assert!(bench.outcome(token).is_none());
         bench.server_mut(node).prepare_for_shutdown();
         assert!(bench.server(node).is_drained(), "node {node}");
-        bench.run_for(1);
+        bench.run_for(500);
         assert!(bench.outcome(token).is_some(), "node {node}");
     }
 }

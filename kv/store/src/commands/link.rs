@@ -7,6 +7,7 @@ use machine::MAX_PREFETCH;
 use messages::Level;
 
 use crate::capacity::parse_decimal;
+use crate::commands::prefetch;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, CommandLookup, Row, TENTH, container, help, row};
 use crate::keyspace::store::Store;
@@ -22,7 +23,6 @@ use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scope::DATABASES;
 use crate::scripts::libraries::Libraries;
-use crate::state_machine::prefetch;
 
 pub const COMMANDS: &[Row] = &[container("raft.link", TENTH, &[ADMIN], SUBCOMMANDS)];
 

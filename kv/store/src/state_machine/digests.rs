@@ -5,13 +5,14 @@ use std::iter;
 
 use machine::DigestSteps;
 
+use crate::commands::prefetch;
 use crate::keyspace::database::{AccessRecord, Database};
 use crate::keyspace::pair::Pair;
 use crate::keyspace::state::Replicated;
 use crate::keyspace::store::Store;
 use crate::memory::hasher::{self, fold};
 use crate::protocol::scope::DATABASES;
-use crate::state_machine::{event_commands, prefetch};
+use crate::state_machine::event_commands;
 
 /// Size of the pairs that one step of a deep digest visits, in bytes.
 const BYTES_PER_STEP: usize = 1 << 20;

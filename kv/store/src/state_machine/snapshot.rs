@@ -9,6 +9,7 @@ use messages::LogTime;
 
 use crate::backlog::{self, Backlog};
 use crate::capacity::{self, Capacity};
+use crate::commands::prefetch;
 use crate::keyspace::database::{AccessRecord, Databases};
 use crate::keyspace::pair::Pair;
 use crate::keyspace::state::Replicated;
@@ -21,7 +22,7 @@ use crate::parameters::{self, Parameters};
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::scope::DATABASES;
 use crate::scripts::{cache, libraries};
-use crate::state_machine::{event_commands, prefetch};
+use crate::state_machine::event_commands;
 use crate::types::traits::Record;
 use crate::types::value::Value;
 use crate::users::registry::{self, Users};

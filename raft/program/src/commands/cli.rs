@@ -100,10 +100,13 @@ fn print_messages(
 /// Runs every line of stdin. If one fails, the others still run, and the exit code is 1.
 fn run_stdin_lines(cluster: &mut SessionClient, format: ReplyFormat) -> anyhow::Result<()> {
     let (mut input, mut failed) = (BufReader::with_capacity(READ_AHEAD_BYTES, io::stdin()), false);
+    let mut last_kind = None;
     'input: while let Some(line) = input.by_ref().lines().next() {
         let mut lines = vec![render::split_words(&line?)];
+        // The first line of a kind goes alone, and opens the connection and the session.
         if let [Ok(first)] = &lines[..]
             && let Some(kind) = PipelineKind::of(first)
+            && last_kind.replace(kind) == Some(kind)
         {
             let mut commands = vec![first.clone()];
             commands
