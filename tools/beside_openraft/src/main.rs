@@ -16,6 +16,10 @@ use anyhow::{Context, Result, bail};
 use crate::cluster::Round;
 use crate::node::System;
 
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const USAGE: &str = "usage: beside-openraft DIRECTORY [ROUNDS [CALLERS...]]";
 const DEFAULT_ROUNDS: usize = 5;
 const DEFAULT_CALLERS: [usize; 3] = [1, 256, 4096];
