@@ -201,7 +201,7 @@ fn servers_has_layers() {
 fn no_feature_is_written_into_the_server() {
     let allowed = "server admin admission background deploys events health incarnation leadership \
         memory parts read_only_turns reads requests requests/completion requests/deadlines \
-        slow_machine snapshots status";
+        shutdown slow_machine snapshots status";
     let group = root().join("servers/src/group");
     let mut found = BTreeSet::new();
     for file in files(&root().join("servers/src"), "rs") {

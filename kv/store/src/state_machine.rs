@@ -168,7 +168,7 @@ impl StateMachine for Store {
 
 impl Scheduling for Store {
     fn prefetch(&self, commands: &[&[u8]]) {
-        prefetch::first_keys(self.view(), commands);
+        prefetch::first_keys(self.view(), commands, table::find);
     }
 
     fn command_kind(&self, command: &[u8]) -> u64 {

@@ -288,7 +288,7 @@ fn run_complete_commands(
                 upcoming = request.map_or(&[], |_| after);
                 request.unwrap_or_default()
             });
-            prefetch::first_keys(store.view(), &requests);
+            prefetch::first_keys(store.view(), &requests, find);
         }
         let [database @ 0..DATABASES, request @ ..] = command else {
             return Err(Error::over_limit(DAMAGED));

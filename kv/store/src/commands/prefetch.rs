@@ -6,7 +6,7 @@ use std::hint::black_box;
 
 use machine::MAX_PREFETCH;
 
-use crate::commands::table;
+use crate::commands::row::CommandLookup;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::view::View;
 use crate::memory::collection::prefetch::{self, Access};
@@ -17,7 +17,7 @@ use crate::protocol::scope::Scope;
 
 /// Prefetches only the first key of each command: most commands have one key, as their first
 /// argument. And most use the same database as the others.
-pub fn first_keys(view: View, commands: &[&[u8]]) {
+pub fn first_keys(view: View, commands: &[&[u8]], find: CommandLookup) {
     let mut hashes = [0; MAX_PREFETCH];
     let mut requests = [(); MAX_PREFETCH].map(|()| Arguments::none());
     let (mut scope, mut last) = (Scope::default(), None::<(&[u8], u64)>);
@@ -39,8 +39,8 @@ pub fn first_keys(view: View, commands: &[&[u8]]) {
             let (collection, mut arguments) = (large(at)?, requests[at].clone());
             // Commands that are not `fast` work on ranges or on all members, so there is no single
             // member to prefetch.
-            let row = table::find(arguments.next()?)
-                .filter(|row| row.listed_categories.intersects(FAST))?;
+            let row =
+                find(arguments.next()?).filter(|row| row.listed_categories.intersects(FAST))?;
             Some(Access { collection, is_write: row.is_write(), arguments })
         }));
     }
