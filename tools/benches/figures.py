@@ -23,12 +23,7 @@ FAULTS = {
     "kill": "is killed, and its host stays up (`SIGKILL`)",
     "pause": "goes silent, like a dead host (`SIGSTOP`)",
 }
-SERIES = {
-    "gigabyte": "work | time | Redis time | ratio | memory | Redis memory | throughput kept | by Redis | p99 factor | in Redis",
-    "gigabytes": "keys and work | time | memory",
-}
-# The rows that have a section of their own.
-BRIEF = ("| restart |", "| backup, under load |")
+LARGE_DATA_COLUMNS = "work | time | Redis time | ratio | memory | Redis memory | throughput kept | by Redis | p99 factor | in Redis"
 
 
 def benchmark(name: str, *words: str) -> str:
@@ -112,18 +107,7 @@ def markdown(head: str, report: str) -> str:
 
 
 def large(options: Options) -> Iterator[str]:
-    for series, head in SERIES.items():
-        table = markdown(head, growth(options, "series", "--only", series))
-        yield "".join(row for row in table.splitlines(keepends=True) if not row.startswith(BRIEF))
-
-
-def restart(options: Options) -> Iterator[str]:
-    table = markdown(SERIES["gigabyte"], growth(options, "series", "--only", "gigabyte-brief"))
-    yield "".join(
-        row
-        for row in table.splitlines(keepends=True)
-        if row.startswith(("| work |", "|---", *BRIEF))
-    )
+    yield markdown(LARGE_DATA_COLUMNS, growth(options, "series", "--only", "gigabyte"))
 
 
 def distance(options: Options) -> Iterator[str]:
@@ -145,7 +129,6 @@ SECTIONS: dict[str, tuple[Callable[[Options], Iterator[str]], list[str]]] = {
     "expensive": (lambda options: costs.table(options.raft), ["Raft", "Redis"]),
     "jobs": (lambda options: costs.jobs(options.raft), ["Raft", "Redis"]),
     "archive": (lambda options: iter([benchmark("archiving", options.raft)]), ["Raft"]),
-    "restart": (restart, ["Raft", "Redis"]),
     "large": (large, ["Raft", "Redis"]),
     "migration": (migration, ["Raft", "Redis"]),
     "distance": (distance, ["Raft", "etcd"]),  # last, since it alone fails without root or etcd
