@@ -34,8 +34,8 @@ const DEPTH: usize = 16;
 #[structopt(after_help = "EXAMPLE:\n    growth series --only size,idle --plots plots")]
 pub struct Options {
     /// Measures only these series: size, keys, nodes, where, idle, once, sessions, restart,
-    /// snapshot, catchup; and the long ones: time, gigabyte, gigabyte-brief, gigabytes [default:
-    /// all but the long ones]
+    /// snapshot, catchup; and the long ones: time, gigabyte, gigabytes [default: all but the long
+    /// ones]
     #[structopt(long, value_name = "NAME,...", use_delimiter = true, hide_possible_values = true, possible_values = &NAMES)]
     only: Vec<String>,
     /// Draws each series as an SVG file in DIR

@@ -70,7 +70,7 @@ pub const NAMES: [&str; CASES.len()] = {
 };
 
 /// All series, in the order in which they are measured.
-pub const CASES: [Case; 14] = [
+pub const CASES: [Case; 13] = [
     Case {
         name: "size",
         causes: &[16, 64, 256, 1 << 10, 4 << 10, 16 << 10, 64 << 10],
@@ -362,12 +362,32 @@ pub const CASES: [Case; 14] = [
              all nodes at that time.",
         ..PLAIN
     },
-    GIGABYTE,
     Case {
-        name: "gigabyte-brief",
-        measure: large_data::briefly,
-        note: "like the gigabyte series, but only a snapshot, a restart, and a backup under load.",
-        ..GIGABYTE
+        name: "gigabyte",
+        causes: &[1_000_000],
+        is_long: true,
+        measure: large_data::beside_redis,
+        cause: "work",
+        columns: &[
+            ("time", "time", Micros),
+            ("redis_time", "Redis", Micros),
+            ("time_ratio", "of it", Share),
+            ("memory", "memory", Bytes),
+            ("redis_memory", "Redis", Bytes),
+            ("rate_kept", "rate kept", Share),
+            ("redis_rate_kept", "Redis", Share),
+            ("p99_ratio", "p99 grows", Share),
+            ("redis_p99_ratio", "Redis", Share),
+        ],
+        panels: [
+            panel_spec("seconds", &[("time", "here"), ("redis_time", "Redis")], 1e-6),
+            panel_spec("MiB at most", &[("memory", "here"), ("redis_memory", "Redis")], MEBI),
+        ],
+        note: "a million values of 1 KiB (10,000 with --quick); three nodes, and then redis-server if \
+             it is installed. Memory: the peak of the leader, of the backup tool, or of the starting \
+             node; it excludes the child process that Redis forks. An old node has data, but needs a \
+             full snapshot. The load is SET 50 with such values, compared with the same load alone.",
+        ..PLAIN
     },
     Case {
         name: "gigabytes",
@@ -385,31 +405,3 @@ pub const CASES: [Case; 14] = [
         ..PLAIN
     },
 ];
-
-const GIGABYTE: Case = Case {
-    name: "gigabyte",
-    causes: &[1_000_000],
-    is_long: true,
-    measure: large_data::beside_redis,
-    cause: "work",
-    columns: &[
-        ("time", "time", Micros),
-        ("redis_time", "Redis", Micros),
-        ("time_ratio", "of it", Share),
-        ("memory", "memory", Bytes),
-        ("redis_memory", "Redis", Bytes),
-        ("rate_kept", "rate kept", Share),
-        ("redis_rate_kept", "Redis", Share),
-        ("p99_ratio", "p99 grows", Share),
-        ("redis_p99_ratio", "Redis", Share),
-    ],
-    panels: [
-        panel_spec("seconds", &[("time", "here"), ("redis_time", "Redis")], 1e-6),
-        panel_spec("MiB at most", &[("memory", "here"), ("redis_memory", "Redis")], MEBI),
-    ],
-    note: "a million values of 1 KiB (10,000 with --quick); three nodes, and then redis-server if \
-         it is installed. Memory: the peak of the leader, of the backup tool, or of the starting \
-         node; it excludes the child process that Redis forks. An old node has data, but needs a \
-         full snapshot. The load is SET 50 with such values, compared with the same load alone.",
-    ..PLAIN
-};

@@ -76,19 +76,8 @@ type Row = (String, [Option<f64>; 4]);
 /// Measures the series `gigabyte`: idle and under load, and beside Redis if that is installed.
 pub fn beside_redis(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     // A node whose directory is empty twice in an hour is not taken in again.
-    compare(bed, keys, |work, is_loaded| {
-        !is_loaded || !matches!(work, Work::Restart | Work::EmptyNode)
-    })
-}
-
-/// Measures the series `gigabyte-brief`. Redis, too, is to restart from a snapshot.
-pub fn briefly(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
-    compare(bed, keys, |work, is_loaded| {
-        matches!((work, is_loaded), (Work::Snapshot | Work::Restart, false) | (Work::Backup, true))
-    })
-}
-
-fn compare(bed: &mut Bed<'_>, keys: u64, includes: Includes) -> anyhow::Result<()> {
+    let includes: Includes =
+        |work, is_loaded| !is_loaded || !matches!(work, Work::Restart | Work::EmptyNode);
     let Some(plan) = Plan::of(bed, keys, includes) else { return Ok(()) };
     let ours = plan.measure(bed, "raft")?;
     bed.hosted.cluster.kill_at_once(&[1, 2, 3])?;
