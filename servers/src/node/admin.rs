@@ -193,8 +193,15 @@ impl PendingAdminRequests {
 
     /// Answers the requests for which the server has results.
     pub fn answer<M: StateMachine>(&mut self, server: &mut Server<M>) {
-        let (checks, _) = server.checks_mut();
-        if let Some(index) = checks.take_checked_snapshot() {
+        // Results are taken even if nobody waits, or a later request would get them.
+        let checked = server.checks_mut().0.take_checked_snapshot();
+        let finished = server.finished_admin_requests();
+        let (snapshots, _) = server.snapshots_mut();
+        let (error, of_export) = (snapshots.local.take_error(), snapshots.take_export_error());
+        if self.is_empty() {
+            return;
+        }
+        if let Some(index) = checked {
             for (readiness, to) in self.checked_exports.drain(..) {
                 match (index, readiness) {
                     (Some(index), Readiness::Complete) => self.exports.push((index, to)),
@@ -203,9 +210,7 @@ impl PendingAdminRequests {
                 }
             }
         }
-        let (snapshots, _) = server.snapshots_mut();
-        let error = snapshots.local.take_error();
-        let of_export = snapshots.take_export_error().or_else(|| error.clone());
+        let of_export = of_export.or_else(|| error.clone());
         for (waiting, error, newest) in [
             (&mut self.snapshots, error, snapshots.intact()),
             (&mut self.exports, of_export.clone(), snapshots.export()),
@@ -225,7 +230,7 @@ impl PendingAdminRequests {
                 None => self.checks.push((asked, to)),
             }
         }
-        for (number, result) in server.finished_admin_requests() {
+        for (number, result) in finished {
             let done = self.admin_requests.extract_if(.., |(awaited, _)| *awaited == number);
             done.for_each(|(_, to)| send(to, result));
         }
