@@ -71,7 +71,8 @@ fn the_database_in_a_url_is_honoured_or_refused() {
     run("/3", "cli config set changes-max-bytes 1mb");
     let mut watch = Process::start(&mut at("/4", "watch --count 1"));
     watch.log_where(|line| line.contains("watching from"));
-    assert!(run("/3", "import all.raft --keys k --overwrite").contains("all.raft: 1 key\n"));
+    let report = run("/3", "import all.raft --keys k --overwrite");
+    assert!(report.contains("all.raft: 1 key\n") && !report.contains("--with-users"), "{report}");
     assert_eq!(values(), "new\nold\nnew\n");
     run("/0", "import old.aof --keys k --overwrite");
     assert_eq!(values(), "old\nold\nnew\n");

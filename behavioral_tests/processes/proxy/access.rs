@@ -51,6 +51,22 @@ fn protected_mode_and_passwords_apply_even_on_a_nodes_own_host() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
+fn a_client_on_another_host_than_its_proxy_is_listed_without_tls() {
+    let authority = CertificateAuthority::default();
+    let mut cluster = encryption::bootstrap(1, &authority);
+    cluster.set(1, "RAFT_CLIENT_PASSWORD", "hush");
+    cluster.set(1, "RAFT_TLS_CLIENTS", "preferred");
+    cluster.start_all();
+    let proxy = Proxy::launch(&mut encryption::tool(&cluster, 1, &authority.file(), "proxy"));
+    proxy.await_ready();
+    for (mut talk, field) in [(proxy.connect(), "tls=yes"), (connect_from_afar(&proxy), "tls=no")] {
+        let info = talk.ask("auth hush;client info");
+        assert!(info.contains(field), "{info}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
 fn the_proxy_encrypts_only_for_its_own_host() {
     let authority = CertificateAuthority::default();
     let mut cluster = encryption::bootstrap(1, &authority);

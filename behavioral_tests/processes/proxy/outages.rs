@@ -10,6 +10,7 @@ use testbed::links::Cut;
 use super::{PATIENT, Proxy, Talk, codes};
 use crate::common::cluster::{Cluster, await_some, builder};
 use crate::common::raft;
+use crate::program::encryption::succeeds;
 
 /// Counts with several kinds of request until it is told to stop. Every reply is known in advance.
 fn count(mut talk: Talk, key: usize, rounds: &AtomicU64, is_over: &AtomicBool) {
@@ -22,7 +23,7 @@ fn count(mut talk: Talk, key: usize, rounds: &AtomicU64, is_over: &AtomicBool) {
 }
 
 #[test]
-fn connections_continue_through_a_dead_hung_stopping_or_isolated_node() {
+fn connections_continue_through_a_dead_hung_stopping_isolated_or_mute_node() {
     let mut cluster = Cluster::create(&builder(3, &PATIENT).links());
     cluster.start_all();
     let addresses = Vec::from_iter(cluster.all().into_iter().map(|node| cluster.address(node)));
@@ -41,7 +42,7 @@ fn connections_continue_through_a_dead_hung_stopping_or_isolated_node() {
                 await_some("progress", || (rounds.load(Relaxed) > goal).then_some(()));
             }
         };
-        for fault in ["kill", "pause", "stop", "isolate"] {
+        for fault in ["kill", "pause", "stop", "isolate", "mute"] {
             await_progress();
             let (node, moves) = (proxy.current(&addresses) + 1, proxy.count("moves_total"));
             match fault {
@@ -50,14 +51,14 @@ fn connections_continue_through_a_dead_hung_stopping_or_isolated_node() {
                 "stop" => cluster.signal(node, Signal::TERM),
                 _ => cluster.others(node).into_iter().for_each(|other| {
                     cluster.links.cut(node, other, Cut::Silent);
-                    cluster.links.cut(other, node, Cut::Silent);
+                    cluster.links.set_cut(other, node, (fault != "mute").then_some(Cut::Silent));
                 }),
             }
             await_some(fault, || (proxy.count("moves_total") > moves).then_some(()));
             await_progress();
             match fault {
                 "pause" => cluster.resume(node),
-                "isolate" => cluster.links.heal(),
+                "isolate" | "mute" => cluster.links.heal(),
                 _ => {
                     assert!(fault == "kill" || cluster.exit_code(node) == Some(0));
                     cluster.start(node);
@@ -131,20 +132,49 @@ fn a_long_script_is_no_reason_to_move() {
 }
 
 #[test]
-fn a_proxy_keeps_to_its_cluster_until_that_is_gone() {
-    let first = Cluster::start_new(1, &PATIENT);
+fn a_proxy_follows_a_restored_cluster_but_never_an_unrelated_one() {
+    let mut first = Cluster::start_new(1, &[("RAFT_CLIENT_TIMEOUT", "4s")]);
     let mut second = Cluster::bootstrap(1, &PATIENT);
-    let mut proxy = Proxy::start(&[first.address(1), second.address(1)]);
+    let seeds = [first.address(1), second.address(1)];
+    let mut proxy = Proxy::start(&seeds);
     let mut talk = proxy.connect();
     assert_eq!(talk.ask("set home first"), "+OK");
+    let directory = tempfile::tempdir().unwrap();
+    let backup = directory.path().join("backup");
+    succeeds(raft().arg("backup").arg(&backup).args(["--at", &seeds[0]]));
     second.start_all();
-    let ready = format!("node_ready{{address=\"{}\"}}", second.address(1));
+    let ready = format!("node_ready{{address=\"{}\"}}", seeds[1]);
     await_some("the other cluster", || (proxy.count(&ready) == 1).then_some(()));
-    assert_eq!(proxy.connect().ask("get home"), "first");
-    drop(first);
+    let mut undecided = Proxy::launch(raft().args(["proxy", "--at", &seeds.join(",")]));
+    undecided.process.log_where(|line| line.contains("unrelated clusters"));
+
+    first.kill(1);
+    assert_eq!(codes(&talk.ask("set home second")), "-LOADING");
+    first.start(1);
+    proxy.await_ready();
+    assert_eq!(talk.ask("get home;set home later"), "first; +OK");
+
+    succeeds(raft().arg("restore").arg(&backup).args(["--cluster", "--yes", "--at", &seeds[0]]));
     proxy.process.log_where(|line| line.contains("is gone"));
     assert_eq!(talk.reply(), "closed");
-    assert_eq!(proxy.connect().ask("get home"), "$-1");
+    assert_eq!(proxy.connect().ask("get home"), "first");
+}
+
+#[test]
+fn a_partial_backup_has_none_of_the_replies_that_the_cluster_keeps() {
+    let cluster = Cluster::start_new(1, &PATIENT);
+    let proxy = Proxy::start(&[cluster.address(1)]);
+    let mut talk = proxy.connect();
+    assert_eq!(talk.ask("set shop:1 a;rpush jobs top-secret"), "+OK; :1");
+    assert_eq!(talk.ask("lpop jobs"), "top-secret");
+    let directory = tempfile::tempdir().unwrap();
+    for (name, keys, has_reply) in [("all", &[][..], true), ("some", &["--keys", "shop:*"], false)]
+    {
+        let file = directory.path().join(name);
+        succeeds(raft().arg("backup").arg(&file).args(keys).args(["--at", &cluster.address(1)]));
+        let bytes = std::fs::read(file).unwrap();
+        assert_eq!(String::from_utf8_lossy(&bytes).contains("top-secret"), has_reply, "{name}");
+    }
 }
 
 #[test]

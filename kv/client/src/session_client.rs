@@ -54,9 +54,11 @@ enum OpenResult {
 impl Session {
     /// Returns whether the session can take another write. The cluster refuses numbers far above
     /// those that it has seen, and the number of a failed write is never reused: the error may be
-    /// the command's own reply, which the session keeps.
+    /// the command's own reply, which the session keeps. An unknown outcome may mean that the
+    /// session is gone, as after a restore.
     fn is_usable(&self) -> bool {
-        self.last_used.elapsed() < MAX_SESSION_IDLE
+        !self.has_unknown_outcome
+            && self.last_used.elapsed() < MAX_SESSION_IDLE
             && self.number.abs_diff(self.last_logged) < WINDOW
     }
 }

@@ -4,14 +4,20 @@
 use std::time::Duration;
 
 use redis_server::proxy_protocol::Pulse;
+use succession::Lineage;
 
 /// How long another node must have been ready, and the current one not, before the proxy moves. Nodes
 /// report a new leader up to one pulse apart.
 const READINESS_DELAY: Duration = Duration::from_millis(200);
 /// How long a starting proxy waits for the leader's pulse before it takes another node.
 const LEADER_DELAY: Duration = Duration::from_millis(250);
-/// How long a cluster must have had no ready node before the proxy takes another, as after a restore.
-const OTHER_CLUSTER_DELAY: Duration = Duration::from_secs(3);
+/// How long a starting proxy waits for silent seeds, which may belong to another cluster.
+const SEED_DELAY: Duration = Duration::from_secs(1);
+
+/// The error if no node can be used.
+pub const NO_NODE: &str = "the proxy reaches no node that has the data";
+/// The error if the proxy would have to guess which service is meant.
+pub const SEVERAL_SERVICES: &str = "the proxy's --at leads to unrelated clusters; correct it";
 
 /// A node that sends pulses.
 #[derive(Clone, Copy, Debug)]
@@ -29,17 +35,25 @@ pub struct Candidate<'a> {
 
 /// What a proxy knows of itself.
 #[derive(Clone, Copy, Debug)]
-pub struct Situation {
+pub struct Situation<'a> {
     /// The cluster that it has used last.
-    pub cluster: Option<u64>,
-    /// The time since a node of that cluster was last ready, or else since the proxy started.
-    pub unserved_for: Duration,
+    pub cluster: Option<&'a Lineage>,
+    /// The time since it has started.
+    pub age: Duration,
+    /// Whether each seed has answered or failed.
+    pub has_tried_seeds: bool,
+    /// Whether there is a pulse from every trusted address.
+    pub hears_all: bool,
     /// Whether it has any client.
     pub has_clients: bool,
 }
 
-/// Returns the index of the node to use, or `None` if none can be used.
-pub fn choose(candidates: &[Candidate], situation: Situation) -> Option<usize> {
+/// Returns the index of the node to use.
+///
+/// # Errors
+/// Why none can be used.
+pub fn choose(candidates: &[Candidate], situation: Situation) -> Result<usize, &'static str> {
+    let trusted = || candidates.iter().filter(|it| it.is_trusted).map(|it| it.pulse);
     let best = |is_eligible: &dyn Fn(&Candidate) -> bool| {
         let all = candidates.iter().enumerate().rev();
         let eligible =
@@ -49,22 +63,40 @@ pub fn choose(candidates: &[Candidate], situation: Situation) -> Option<usize> {
         };
         eligible.max_by_key(|(_, it)| rank(it)).map(|(index, _)| index)
     };
-    let Some(cluster) = situation.cluster else {
-        return best(&|it| it.pulse.is_leader || situation.unserved_for >= LEADER_DELAY);
+    // A copy may run on a former member's host, so an unrelated cluster must have taken all of them.
+    let is_left = |own: &&Lineage| {
+        !situation.hears_all || trusted().any(|it| it.lineage().is_of_same_service(own))
     };
-    if situation.unserved_for >= OTHER_CLUSTER_DELAY
-        && let Some(other) = best(&|it| it.pulse.is_ready)
-    {
-        return Some(other);
-    }
-    let is_member = |it: &Candidate| it.pulse.cluster == cluster;
-    match best(&|it| it.is_current && is_member(it)).filter(|_| situation.has_clients) {
-        Some(current) if has_long_been(&candidates[current], false) => {
-            best(&|it| is_member(it) && has_long_been(it, true)).or(Some(current))
+    let Some(own) = situation.cluster.filter(is_left) else {
+        let is_apart = |one: &Pulse| {
+            trusted().any(|other| !one.lineage().is_of_same_service(&other.lineage()))
+        };
+        if trusted().any(is_apart) {
+            return Err(SEVERAL_SERVICES);
         }
-        Some(current) => Some(current),
-        None => best(&is_member),
+        let has_waited = situation.has_tried_seeds || situation.age >= SEED_DELAY;
+        let is_replaced = |it: &Candidate| trusted().any(|by| succeeds(by, &it.pulse.lineage()));
+        let is_due = |it: &Candidate| it.pulse.is_leader || situation.age >= LEADER_DELAY;
+        return best(&|it| has_waited && is_due(it) && !is_replaced(it)).ok_or(NO_NODE);
+    };
+    if let Some(successor) = best(&|it| succeeds(it.pulse, own)) {
+        return Ok(successor);
     }
+    let is_member = |it: &Candidate| it.pulse.cluster == own.cluster.0;
+    let Some(current) = best(&|it| it.is_current && is_member(it) && situation.has_clients) else {
+        return best(&is_member).ok_or(NO_NODE);
+    };
+    let is_better = |it: &Candidate| {
+        let current = &candidates[current];
+        // A standby may be far away, and serves only while no voter does.
+        has_long_been(current, false) || (it.pulse.is_voter && !current.pulse.is_voter)
+    };
+    Ok(best(&|it| is_member(it) && has_long_been(it, true) && is_better(it)).unwrap_or(current))
+}
+
+/// Returns whether a node serves in the place of a cluster.
+fn succeeds(pulse: &Pulse, cluster: &Lineage) -> bool {
+    pulse.is_ready && pulse.lineage().replaces(cluster)
 }
 
 fn has_long_been(candidate: &Candidate, is_ready: bool) -> bool {

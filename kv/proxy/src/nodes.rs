@@ -10,6 +10,7 @@ use std::time::Duration;
 use redis_server::proxy_protocol::{self, HEADER_BYTES, Header, Kind, Pulse};
 use servers::net::dns;
 use servers::net::socket::Socket;
+use succession::Lineage;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
@@ -50,9 +51,8 @@ struct State {
     nodes: BTreeMap<Rc<str>, Node>,
     /// The address that connections go to, and its node's session.
     current: Option<(Rc<str>, u64)>,
-    cluster: Option<u64>,
-    /// When a node of that cluster was last ready.
-    served_at: Instant,
+    cluster: Option<Lineage>,
+    started_at: Instant,
 }
 
 /// The nodes that a proxy watches.
@@ -75,7 +75,7 @@ impl Nodes {
             nodes: BTreeMap::new(),
             current: None,
             cluster: None,
-            served_at: Instant::now(),
+            started_at: Instant::now(),
         };
         let nodes = Rc::new(Nodes { shared: Rc::clone(shared), state: RefCell::new(state) });
         for seed in seeds {
@@ -167,8 +167,9 @@ impl Nodes {
         let (state, now) = (&mut *self.state.borrow_mut(), Instant::now());
         // Before the first choice, the seeds name the cluster. The only one may be a witness.
         let seeds = state.nodes.values().filter(|node| node.is_seed);
+        let cluster = state.cluster_id();
         let expected =
-            state.cluster.or_else(|| seeds.filter_map(Node::pulse).map(|it| it.cluster).next());
+            cluster.or_else(|| seeds.filter_map(Node::pulse).map(|it| it.cluster).next());
         let Some(node) = state.nodes.get_mut(address) else { return };
         let was_ready = node.pulse().map(|it| it.is_ready);
         node.state = new;
@@ -181,9 +182,8 @@ impl Nodes {
                 node.id = Some(pulse.node);
                 node.logged.clear();
                 node.is_trusted |= expected == Some(pulse.cluster);
-                if state.cluster == Some(pulse.cluster) {
+                if cluster == Some(pulse.cluster) {
                     self.shared.stamp.update(|stamp| stamp.max(pulse.stamp));
-                    state.served_at = if pulse.is_ready { now } else { state.served_at };
                 }
             }
             Err(why) if node.logged != *why => {
@@ -199,10 +199,10 @@ impl Nodes {
     /// Watches the members that the nodes name, unless a seed leads to them. Forgets other addresses.
     fn learn_members(self: &Rc<Self>, state: &mut State) {
         // A seed that has not been tried yet may be a tunnel to one of the members.
-        if state.nodes.values().any(|it| it.is_seed && it.id.is_none() && it.logged.is_empty()) {
+        if !state.has_tried_seeds() {
             return;
         }
-        let is_ours = |it: &&Pulse| state.cluster.is_none_or(|cluster| cluster == it.cluster);
+        let is_ours = |it: &&Pulse| state.cluster_id().is_none_or(|cluster| cluster == it.cluster);
         let trusted = state.nodes.values().filter(|node| node.is_trusted);
         let pulses = Vec::from_iter(trusted.filter_map(Node::pulse).filter(is_ours));
         let is_gone = |it: &Node| it.state.is_err() && it.changed_at.elapsed() >= SEED_PATIENCE;
@@ -232,39 +232,55 @@ impl Nodes {
         });
         let (candidates, targets): (Vec<_>, Vec<_>) = alive.unzip();
         let has_clients = self.shared.connections.get() > 0;
-        let situation =
-            Situation { cluster: state.cluster, unserved_for: now - state.served_at, has_clients };
+        let situation = Situation {
+            cluster: state.cluster.as_ref(),
+            age: now - state.started_at,
+            has_tried_seeds: state.has_tried_seeds(),
+            hears_all: state.nodes.values().all(|it| !it.is_trusted || it.state.is_ok()),
+            has_clients,
+        };
         let mut route = self.shared.route.borrow().clone();
-        if let Some(chosen) = choice::choose(&candidates, situation) {
-            let (pulse, (target, session)) = (candidates[chosen].pulse, targets[chosen]);
-            if let Some(before) =
-                state.cluster.replace(pulse.cluster).filter(|it| *it != pulse.cluster)
-            {
-                log::warn!("cluster {before:016x} is gone: closing all connections to it");
-                route.cluster_generation += 1;
-                self.shared.stamp.set(0);
+        match choice::choose(&candidates, situation) {
+            Ok(chosen) => {
+                let (pulse, (target, session)) = (candidates[chosen].pulse, targets[chosen]);
+                let before = state.cluster.replace(pulse.lineage()).map(|it| it.cluster.0);
+                if let Some(before) = before.filter(|it| *it != pulse.cluster) {
+                    log::warn!("cluster {before:016x} is gone: closing all connections to it");
+                    route.cluster_generation += 1;
+                    self.shared.stamp.set(0);
+                }
+                self.shared.stamp.update(|stamp| stamp.max(pulse.stamp));
+                let current = Some((Rc::clone(&target.name), session));
+                if current != state.current {
+                    route.generation += 1;
+                    self.log_move(state.current.is_some() && has_clients, target);
+                }
+                let Pulse { client_timeout, stall_timeout, .. } = *pulse;
+                route = Route {
+                    target: Ok(target.clone()),
+                    denial: None,
+                    client_timeout,
+                    stall_timeout,
+                    ..route
+                };
+                state.current = current;
             }
-            self.shared.stamp.update(|stamp| stamp.max(pulse.stamp));
-            let current = Some((Rc::clone(&target.name), session));
-            if current != state.current {
-                route.generation += 1;
-                state.served_at = now;
-                self.log_move(state.current.is_some() && has_clients, target);
+            Err(why) => {
+                if why == choice::SEVERAL_SERVICES
+                    && route.target.as_ref().err().is_none_or(|it| **it != *why)
+                {
+                    let describe = |(it, (target, _)): (&Candidate, &(&Target, _))| {
+                        format!("{} is in cluster {:016x}", target.name, it.pulse.cluster)
+                    };
+                    let all = Vec::from_iter(candidates.iter().zip(&targets).map(describe));
+                    log::error!("{why}: {}", all.join(", "));
+                }
+                let mut failures =
+                    state.nodes.values().filter_map(|node| node.state.as_ref().err());
+                route.denial =
+                    failures.find(|why| why.starts_with("DENIED ")).map(|why| why[..].into());
+                route.target = Err(why.into());
             }
-            let Pulse { client_timeout, stall_timeout, .. } = *pulse;
-            route = Route {
-                target: Ok(target.clone()),
-                denial: None,
-                client_timeout,
-                stall_timeout,
-                ..route
-            };
-            state.current = current;
-        } else {
-            let mut failures = state.nodes.values().filter_map(|node| node.state.as_ref().err());
-            route.denial =
-                failures.find(|why| why.starts_with("DENIED ")).map(|why| why[..].into());
-            route.target = Err("the proxy reaches no node that has the data".into());
         }
         self.shared.route.send_if_modified(|old| std::mem::replace(old, route.clone()) != route);
     }
@@ -282,6 +298,14 @@ impl Nodes {
 }
 
 impl State {
+    fn cluster_id(&self) -> Option<u64> {
+        self.cluster.as_ref().map(|it| it.cluster.0)
+    }
+
+    fn has_tried_seeds(&self) -> bool {
+        self.nodes.values().all(|it| !it.is_seed || it.id.is_some() || !it.logged.is_empty())
+    }
+
     fn is_current(&self, address: &Rc<str>) -> bool {
         self.current.as_ref().is_some_and(|(current, _)| current == address)
     }

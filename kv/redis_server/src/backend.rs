@@ -6,6 +6,7 @@ use messages::LogIndex;
 use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status};
 use servers::monitoring::observer::StageDurations;
 use servers::node::request_batching::HangUp;
+use succession::Lineage;
 
 /// Whether the node may merge a batch with others, or split it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,9 +45,14 @@ pub trait Backend: 'static {
     /// Returns the node's status at this moment.
     fn status(&self) -> Status;
 
-    /// Returns whether the cluster can rely on the node, as its readiness probe would say.
+    /// Returns whether a proxy can rely on the node.
     fn is_ready(&self) -> bool {
         true
+    }
+
+    /// Returns the place of the node's cluster among those of its service, if it has one.
+    fn lineage(&self) -> Option<Lineage> {
+        None
     }
 
     /// Returns the latency histograms of the stages that requests pass through.

@@ -11,8 +11,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
+use messages::{ClusterId, Mandate};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use succession::Lineage;
 
 /// The first bytes from a proxy. No Redis request begins with the first of them.
 pub const GREETING: &[u8] = b"\xferaft proxy 1\r\n";
@@ -286,11 +288,15 @@ pub enum End {
 pub struct Pulse {
     /// The ID of the node's cluster.
     pub cluster: u64,
+    /// The epoch, the cluster and the service of the latest mandate that the node knows.
+    pub mandate: [u64; 3],
+    /// The clusters that have given way to the node's.
+    pub predecessors: Vec<u64>,
     /// The node's ID.
     pub node: u64,
     /// One more than a committed index, or 0 while the cluster's level records no writes.
     pub stamp: u64,
-    /// Whether the node has a leader, has caught up, and serves clients.
+    /// Whether the node has a leader that answers it, has caught up, and serves clients.
     pub is_ready: bool,
     /// Whether the node leads.
     pub is_leader: bool,
@@ -306,4 +312,17 @@ pub struct Pulse {
     pub stall_timeout: Duration,
     /// The IDs of the data nodes, and their addresses for clients.
     pub members: Vec<(u64, String)>,
+}
+
+impl Pulse {
+    /// Returns the place of the node's cluster among those of its service.
+    pub fn lineage(&self) -> Lineage {
+        let [epoch, chosen, service] = self.mandate;
+        Lineage {
+            cluster: ClusterId(self.cluster),
+            mandate: Mandate { epoch, cluster: ClusterId(chosen), service: ClusterId(service) },
+            predecessors: self.predecessors.iter().copied().map(ClusterId).collect(),
+            ..Lineage::default()
+        }
+    }
 }

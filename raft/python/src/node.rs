@@ -237,13 +237,11 @@ impl Node {
             let timeout = timeout.map_or(Duration::MAX, duration);
             match tokio::time::timeout(timeout, handle.ready()).await {
                 Ok(Ok(())) => OperationOutcome::of(&()),
-                Ok(Err(refusal)) if handle.why_not_ready() == Some(refusal.to_string()) => {
-                    OperationOutcome::Failed(Failure::Other, refusal.to_string())
-                }
-                Ok(Err(_)) => OperationOutcome::Failed(
-                    Failure::Stopped,
-                    calls::stop_cause(handle.ended().await),
-                ),
+                // A node whose program is refused keeps running.
+                Ok(Err(error)) => match tokio::time::timeout(Duration::ZERO, handle.ended()).await {
+                    Ok(end) => OperationOutcome::Failed(Failure::Stopped, calls::stop_cause(end)),
+                    Err(_) => OperationOutcome::Failed(Failure::Other, error.to_string()),
+                },
                 Err(_) => handle.why_not_ready().map_or(OperationOutcome::of(&()), |why| {
                     OperationOutcome::Failed(
                         Failure::Unavailable,

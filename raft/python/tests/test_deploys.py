@@ -143,6 +143,21 @@ def test_check_deploy_names_the_command_that_would_differ(site: Site) -> None:
     assert site.start(Picky, accept_differences=True).call.get() == 0
 
 
+def test_ready_reports_a_refused_program_while_a_member_is_down(site: Site) -> None:
+    site.size = 3
+    witness = site.start(Store, 2, settings={"node.witness": True})
+    scripts = ["node.call.add(10); print('added'); node.wait()", "print('up'); node.wait()"]
+    processes = [site.spawn(script, number) for number, script in enumerate(scripts)]
+    processes[0].expect("added")
+    processes[1].expect("up")
+    for process in processes:
+        process.kill()
+    witness.stop()
+    nodes = [site.start(Picky, number) for number in range(2)]
+    with pytest.raises(raft.Error, match="no node can provide the recorded state"):
+        nodes[0].ready(TIMEOUT)
+
+
 def test_a_rename_needs_a_hook_and_two_releases(
     site: Site, node: raft.Node[Store], tmp_path: Path
 ) -> None:

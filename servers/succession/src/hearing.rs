@@ -17,6 +17,7 @@ impl TakeoverState {
         let has_resumed = self.abandoned_for(cluster).next().is_some();
         let recorded = self.mandate.max(roles.mandate).max(planned);
         let mut lineage = Lineage::new(cluster, recorded, predecessors, has_resumed);
+        lineage.inherited.clone_from(&roles.inherited);
         // A stop of version 0.6.0, or one after a failed move, names only the successor.
         if let Some(successor) = self.successor_of(cluster).filter(|it| *it != recorded.cluster) {
             let presumed = lineage.presumed_mandate_of(successor);

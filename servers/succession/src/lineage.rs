@@ -3,13 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, Mandate, MemberRoles};
+use messages::{ClusterId, Mandate, MemberRoles, Supersession};
 
 /// The epochs of clusters that have no recorded mandate begin here. That is above every count of
 /// restores, and below every clock.
 const FIRST_DERIVED_EPOCH: u64 = 1 << 32;
 /// The distance between two such epochs, which leaves room for restores in place.
 const DERIVED_EPOCH_STEP: u64 = 1 << 16;
+/// The epochs that were taken from a clock are above this.
+const LAST_DERIVED_EPOCH: u64 = 1 << 48;
 
 /// What a node knows of its cluster's place in a service, and tells other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -21,6 +23,9 @@ pub struct Lineage {
     /// The clusters of the service that have given way to this one. Up to version 0.6.0, these were
     /// the only record of which clusters belong together.
     pub predecessors: BTreeSet<ClusterId>,
+    /// The replacements that preceded a restore by version 0.6.0. It did not record whether that
+    /// made a copy, so they stop the replaced clusters, but do not make this one part of a service.
+    pub inherited: BTreeSet<Supersession>,
 }
 
 impl Lineage {
@@ -50,7 +55,7 @@ impl Lineage {
         };
         let derived = Mandate { epoch, cluster, service: cluster };
         let mandate = if recorded.epoch > 0 { recorded } else { derived };
-        Lineage { cluster, mandate, predecessors }
+        Lineage { cluster, mandate, predecessors, inherited: BTreeSet::new() }
     }
 
     /// Returns the mandate that a successor has at least, if only its id is known.
@@ -61,8 +66,33 @@ impl Lineage {
 
     /// Returns the mandate that a node with this lineage keeps after it has heard from another.
     pub fn after_hearing(&self, other: &Lineage) -> Mandate {
-        let is_later = other.mandate.epoch > 0 && other.mandate > self.mandate;
+        if other.has_inherited(self) || other.has_passed(self) {
+            let next = self.mandate.epoch.saturating_add(1).max(FIRST_DERIVED_EPOCH);
+            return Mandate { epoch: other.mandate.epoch.max(next), ..other.mandate };
+        }
+        let is_later =
+            other.mandate.epoch > 0 && other.mandate > self.mandate && !self.has_passed(other);
         if is_later && self.is_of_same_service(other) { other.mandate } else { self.mandate }
+    }
+
+    /// Returns whether this cluster was restored from one that has replaced `old`, which neither
+    /// knows that nor has been chosen again.
+    fn has_inherited(&self, old: &Lineage) -> bool {
+        let holds =
+            |it: &Supersession| it.old == old.cluster && !old.predecessors.contains(&it.successor);
+        self.inherited.iter().any(holds)
+            && old.mandate.epoch < LAST_DERIVED_EPOCH
+            && old.successor().or(self.successor()).is_none()
+    }
+
+    /// Returns whether this cluster has replaced the one that `old` has chosen, although its derived
+    /// epoch may be lower: backups of version 0.6.0 omit the successors that a cluster has abandoned.
+    fn has_passed(&self, old: &Lineage) -> bool {
+        (FIRST_DERIVED_EPOCH..LAST_DERIVED_EPOCH).contains(&old.mandate.epoch)
+            && self.successor().is_none()
+            && self.predecessors.contains(&old.mandate.cluster)
+            && old.clusters().all(|its| its != self.cluster)
+            && old.clusters().any(|its| self.clusters().all(|own| own != its))
     }
 
     /// Returns this lineage with the latest mandate of its service among the `others`.

@@ -5,10 +5,12 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use proxy::choice::{Candidate, Situation, choose};
+use messages::ClusterId;
+use proxy::choice::{Candidate, NO_NODE, SEVERAL_SERVICES, Situation, choose};
 use proxy::relay::{Cause, Lane, MAX_ERROR_BYTES, Relay};
 use redis_server::proxy_protocol::{self, End, HEADER_BYTES, Header, Kind, Pulse, Setup};
 use servers::group::api::{NodeRefusal, Outcome};
+use succession::Lineage;
 
 use crate::resp_server::{Open, Random, open};
 
@@ -163,36 +165,61 @@ fn exchange(socket: &mut TcpStream, bytes: &[u8], answer: &mut Vec<u8>) -> std::
 /// `s`tandby, `f`ull, `o`ther cluster, `u`ntrusted.
 #[test]
 fn the_proxy_prefers_the_leader_and_moves_only_for_a_reason() {
-    let serving = Situation { cluster: Some(1), unserved_for: Duration::ZERO, has_clients: true };
+    let own = Lineage::first(ClusterId(1));
+    let serving = Situation {
+        cluster: Some(&own),
+        age: Duration::ZERO,
+        has_tried_seeds: true,
+        hears_all: false,
+        has_clients: true,
+    };
     let idle = Situation { has_clients: false, ..serving };
+    let complete = Situation { hears_all: true, ..serving };
     let starting = Situation { cluster: None, ..serving };
-    let later = |situation| Situation { unserved_for: Duration::from_secs(5), ..situation };
+    let dialing = Situation { has_tried_seeds: false, ..starting };
+    let later = |situation| Situation { age: Duration::from_secs(5), ..situation };
     for (nodes, situation, chosen) in [
-        ("r rl r", serving, Some(1)),
-        ("rs r rlf", serving, Some(1)),
-        ("cr rl", serving, Some(0)),
-        ("cr rl", idle, Some(1)),
-        ("c - -", serving, Some(0)),
-        ("c rlj", serving, Some(0)),
-        ("cj rl", serving, Some(0)),
-        ("c rl", serving, Some(1)),
-        ("rw -", serving, Some(1)),
-        ("rw rlo", serving, None),
-        ("c rlo", later(serving), Some(1)),
-        ("c rlou", later(serving), Some(0)),
-        ("r r", starting, None),
-        ("r rl", starting, Some(1)),
-        ("- r", later(starting), Some(1)),
+        ("r rl r", serving, Ok(1)),
+        ("rs r rlf", serving, Ok(1)),
+        ("cr rl", serving, Ok(0)),
+        ("cr rl", idle, Ok(1)),
+        ("c - -", serving, Ok(0)),
+        ("c rlj", serving, Ok(0)),
+        ("cj rl", serving, Ok(0)),
+        ("c rl", serving, Ok(1)),
+        ("crs rs -", serving, Ok(0)),
+        ("crs rs r", serving, Ok(2)),
+        ("rw -", serving, Ok(1)),
+        ("rw rlo", serving, Err(NO_NODE)),
+        ("c rlo", later(complete), Ok(0)),
+        ("rlo", later(serving), Err(NO_NODE)),
+        ("ro rlo", complete, Ok(1)),
+        ("crl rn", serving, Ok(1)),
+        ("crl n", serving, Ok(0)),
+        ("c rlnu", serving, Ok(0)),
+        ("r r", starting, Err(NO_NODE)),
+        ("r rl", starting, Ok(1)),
+        ("- r", later(starting), Ok(1)),
+        ("rl", dialing, Err(NO_NODE)),
+        ("rl", later(dialing), Ok(0)),
+        ("r rlo", later(starting), Err(SEVERAL_SERVICES)),
+        ("rl rn", later(starting), Ok(1)),
     ] {
-        let pulses = Vec::from_iter(nodes.split(' ').map(|node| Pulse {
-            cluster: if node.contains('o') { 2 } else { 1 },
+        let pulse = |node: &str| Pulse {
+            cluster: if node.contains(['o', 'n']) { 2 } else { 1 },
+            mandate: match node {
+                _ if node.contains('n') => [1, 2, 1],
+                _ if node.contains('o') => [0, 2, 2],
+                _ => [0, 1, 1],
+            },
             is_ready: node.contains('r'),
             is_leader: node.contains('l'),
             is_voter: !node.contains('s'),
             holds_data: !node.contains('w'),
             has_room: !node.contains('f'),
             ..Pulse::default()
-        }));
+        };
+        let pulses = Vec::from_iter(nodes.split(' ').map(pulse));
         let candidates = nodes.split(' ').zip(&pulses).map(|(node, pulse)| Candidate {
             pulse,
             unchanged_for: Duration::from_millis(if node.contains('j') { 100 } else { 300 }),

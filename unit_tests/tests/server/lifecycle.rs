@@ -67,7 +67,7 @@ fn report(node: NodeId) -> Report {
 /// Returns the lineage of a cluster that an operator has chosen in this epoch of a service.
 fn chosen(cluster: ClusterId, service: ClusterId, epoch: u64) -> Lineage {
     let mandate = messages::Mandate { epoch, cluster, service };
-    Lineage { cluster, mandate, predecessors: Default::default() }
+    Lineage { cluster, mandate, ..Lineage::default() }
 }
 
 /// Returns the report of a node of another cluster.

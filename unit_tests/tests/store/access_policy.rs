@@ -161,6 +161,8 @@ fn a_password_is_replaced_once_most_voters_have_been_edited() {
         ("all=A, voter=4, 4=B, 5=B", "A"),
         ("all=A, 5=C, voter=4, 4=B, 5=B", "A"),
         ("all=A, voter=4, 4=B, 4=C", "C"),
+        // The standbys are edited first, and take over before the other site is.
+        ("all=A, 4=A, 4=B, voter=4, 1=B", "B"),
         ("all=A, restore, all=B", "B"),
     ]);
 }

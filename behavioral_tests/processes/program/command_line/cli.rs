@@ -113,6 +113,18 @@ fn cli_repeats_no_line_of_a_lost_pipeline_after_a_later_write() {
 }
 
 #[test]
+fn cli_opens_another_session_once_the_cluster_has_forgotten_one() {
+    let node = FakeServer::start(|words| match &*words[0] {
+        "RAFT.DO" if words[4] == "a" => Some(b"-UNCERTAIN the session is unknown\r\n".to_vec()),
+        "RAFT.OUTCOME" => Some(b"*1\r\n+unknown\r\n".to_vec()),
+        _ => Some(b":1024\r\n".to_vec()),
+    });
+    run_lines(&node.address.to_string(), "incr a\nincr b\n");
+    let received = node.received_commands();
+    assert!(received.contains(&"RAFT.DO 1024 1 incr b".to_owned()), "{received:?}");
+}
+
+#[test]
 fn cli_runs_the_lines_of_its_input() {
     let node = FakeServer::start(|words| {
         Some(match words[0].as_str() {

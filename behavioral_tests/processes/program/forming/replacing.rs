@@ -105,6 +105,27 @@ fn a_restore_keeps_the_current_users_unless_told_otherwise() {
 }
 
 #[test]
+fn a_password_that_the_source_has_revoked_stays_revoked_on_new_disks() {
+    let site = Site { listed: 1, ..Site::new() };
+    let start = || {
+        let node = site.start(0, &[]);
+        site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
+        node
+    };
+    let node = start();
+    site.ok(0, "cli acl setuser default resetpass >current");
+    site.ok(0, "backup monday.raft");
+    drop(node);
+    site.empty(0);
+
+    let _node = start();
+    for options in ["--supersede", "--supersede", "--with-users"] {
+        site.ok(0, &format!("restore monday.raft --cluster --yes {options}"));
+        site.await_logins(0, &["current"]);
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn new_hosts_get_the_users_of_the_source_unless_those_lock_the_operator_out() {
     let site = Site { listed: 1, ..Site::new() };

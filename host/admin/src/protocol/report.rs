@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{
-    Boot, ClusterId, Contact, Level, LogIndex, MemberRoles, NodeId, NodeKind, Sites, Term,
+    Boot, ClusterId, Contact, Level, LogIndex, MemberRoles, NodeId, NodeKind, Sites, Supersession,
+    Term,
 };
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
@@ -64,7 +65,7 @@ struct Takeover {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     old_hosts: BTreeSet<String>,
     abandoned: BTreeSet<Id>,
-    #[serde(default, skip_serializing)]
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     inherited: Inherited,
     sites: Sites,
 }
@@ -73,15 +74,21 @@ impl Lifecycle {
     fn lineage(&self, cluster: ClusterId) -> Lineage {
         let Takeover { mandate, successor, abandoned, inherited, .. } = &self.takeover;
         let predecessors = predecessors(&self.superseded, inherited);
+        let pair = |&(old, successor): &(Id, Id)| Supersession {
+            old: old.into(),
+            successor: successor.into(),
+        };
+        let inherited = inherited.iter().map(pair).collect();
         if let Some(mandate) = *mandate {
-            return Lineage { cluster, mandate: mandate.into(), predecessors };
+            return Lineage { cluster, mandate: mandate.into(), predecessors, inherited };
         }
         let state = TakeoverState {
             stop: successor.map(|it| Stop { cluster, successor: Some(it.into()) }),
             abandoned: abandoned.iter().map(|other| (cluster, (*other).into())).collect(),
             ..TakeoverState::default()
         };
-        state.lineage(cluster, &MemberRoles { superseded: predecessors, ..MemberRoles::default() })
+        let roles = MemberRoles { superseded: predecessors, inherited, ..MemberRoles::default() };
+        state.lineage(cluster, &roles)
     }
 }
 
@@ -136,7 +143,10 @@ pub fn write(
         needed_capacity,
         voters: status.membership.voters.iter().map(|node| hex(node.0)).collect(),
         witnesses: check.roles.witnesses.iter().map(|node| hex(node.0)).collect(),
-        superseded: ids(&lineage.predecessors),
+        superseded: (lineage.predecessors.iter().copied())
+            .chain(lineage.inherited.iter().map(|it| it.old))
+            .map(Id::from)
+            .collect(),
         takeover: Takeover {
             tentative: summary.is_tentative,
             mandate: Some(lineage.mandate.into()),
@@ -147,7 +157,9 @@ pub fn write(
             standby_site: summary.is_at_standby_site,
             old_hosts: summary.old_hosts.clone(),
             abandoned: ids(&(&lineage.predecessors - &check.roles.superseded)),
-            inherited: Inherited::new(),
+            inherited: (lineage.inherited.iter())
+                .map(|it| (it.old.into(), it.successor.into()))
+                .collect(),
             sites,
         },
     };

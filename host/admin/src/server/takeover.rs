@@ -95,6 +95,12 @@ impl Admin {
         }
     }
 
+    /// Returns the place of this node's cluster among those of its service.
+    pub fn lineage(&self) -> Lineage {
+        let (status, check) = self.mailbox.published().checked_status();
+        self.takeover_summary(&status, &check).1
+    }
+
     /// Returns what this node tells others of takeovers, and the hosts at both sites.
     pub(crate) fn takeover_summary(
         &self,

@@ -9,6 +9,7 @@ use messages::Level;
 use servers::net::socket::Socket;
 use servers::os::threads::named;
 use states::Role;
+use succession::Lineage;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 use tokio::time::{MissedTickBehavior, interval};
@@ -54,8 +55,12 @@ fn encoded_pulse(server: &RedisServer, backend: &impl Backend) -> Vec<u8> {
     let (status, settings) = (backend.status(), &server.settings);
     let data_nodes = status.membership.all().filter(|node| server.kind_of(*node).holds_data());
     let is_open = server.why_closed().is_none();
+    let Lineage { mandate, predecessors, .. } =
+        backend.lineage().unwrap_or_else(|| Lineage::first(settings.cluster));
     let pulse = Pulse {
         cluster: settings.cluster.0,
+        mandate: [mandate.epoch, mandate.cluster.0, mandate.service.0],
+        predecessors: predecessors.iter().map(|it| it.0).collect(),
         node: settings.node.0,
         stamp: if status.level >= Level::FIFTEENTH { status.applied_index.0 + 1 } else { 0 },
         is_ready: status.leader.is_some() && is_open && backend.is_ready(),

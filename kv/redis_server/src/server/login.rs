@@ -65,7 +65,7 @@ impl PasswordAge {
     }
 }
 
-fn is_loopback(address: SocketAddr) -> bool {
+pub fn is_loopback(address: SocketAddr) -> bool {
     let host = address.ip().to_canonical();
     host == Ipv4Addr::LOCALHOST || host == Ipv6Addr::LOCALHOST
 }

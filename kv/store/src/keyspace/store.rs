@@ -94,6 +94,35 @@ impl Store {
         }
     }
 
+    /// Forgets what clients have sent or received apart from the keys, in a store that no node runs
+    /// on. `now` is the wall-clock time in milliseconds.
+    pub fn forget_traffic(&mut self, now: u64) {
+        self.restart_feed(now);
+        // A new field does not compile until somebody has decided whether a partial copy may have it.
+        let Replicated {
+            subscriptions,
+            staged,
+            lanes,
+            databases: _,
+            scripts: _,
+            hasher: _,
+            users: _,
+            level: _,
+            now: _,
+            logged_wall_offset: _,
+            removals: _,
+            revision: _,
+            capacity: _,
+            limits: _,
+            parameters: _,
+            notified: _,
+            feed: _,
+            link: _,
+            backlog: _,
+        } = &mut self.state;
+        (*subscriptions, *staged, *lanes) = Default::default();
+    }
+
     /// Replaces all users and what is recorded about passwords, in a store that no node runs on.
     pub fn replace_users(&mut self, users: Users) {
         self.set_users(users);

@@ -195,12 +195,18 @@ impl AccessPolicy {
             .find_map(|(node, it)| Some(([*first, *node], one.settings.difference(&it.settings)?)))
     }
 
-    /// Returns whether most `voters` were edited to these settings' value of `key`, or all have it.
-    fn has_support(&self, key: Key, settings: &AccessSettings, voters: &BTreeSet<NodeId>) -> bool {
+    /// Returns whether most `voters` were edited to a node's new value of `key`, perhaps while they
+    /// were standbys, or the node is a voter and all have it.
+    fn has_support(
+        &self,
+        key: Key,
+        (node, settings): (NodeId, &AccessSettings),
+        voters: &BTreeSet<NodeId>,
+    ) -> bool {
         let reports = voters.iter().filter_map(|voter| self.reports.get(voter));
         let same = reports.filter(|it| key.is_same(&it.settings, settings));
         let edited = same.clone().filter(|it| it.is_edited[key as usize]).count();
-        2 * edited > voters.len() || (!voters.is_empty() && same.count() == voters.len())
+        2 * edited > voters.len() || (voters.contains(&node) && same.count() == voters.len())
     }
 
     fn clear_edits(&mut self, key: Key) {

@@ -297,15 +297,15 @@ impl Content {
         }
     }
 
-    /// Keeps the access policy of the cluster at `level` that this is restored into. Without one,
-    /// lets the hosts agree on theirs.
+    /// Keeps the access policy of the cluster at `level` that this is restored into. Without one, or
+    /// if it would admit more than the source did, lets the hosts agree on theirs.
     pub fn choose_policy(&mut self, running: Option<(&AccessPolicy, Level)>) {
         let mut users = export::users(&self.replicated.0).clone();
-        match running {
-            Some((policy, _)) => users.keep_policy(policy),
-            None => users.forget_hosts(),
+        let kept = running.filter(|(policy, _)| users.keep_policy(policy));
+        if kept.is_none() {
+            users.forget_hosts();
         }
-        self.replace_users(users, running.map_or(Level::FIRST, |it| it.1));
+        self.replace_users(users, kept.map_or(Level::FIRST, |it| it.1));
     }
 
     /// Returns how many bytes of data a node must be able to hold to run this content.
@@ -313,12 +313,12 @@ impl Content {
         self.passed.needed_capacity(&self.replicated.0)
     }
 
-    /// Keeps only the selected keys, which must be in the store. Sessions and the change feed are
-    /// dropped, since they may refer to other keys.
+    /// Keeps only the selected keys, which must be in the store. Recorded requests, replies and
+    /// changes are dropped, since they may hold other keys.
     pub fn keep_only(&mut self, selection: Selection) {
         let (store, sessions) = &mut self.replicated;
         store.retain(&|database, key| selection.contains(database, key));
-        store.restart_feed(self.meta.wall / 1_000);
+        store.forget_traffic(self.meta.wall / 1_000);
         *sessions = Sessions::default();
         if !selection.has_users {
             store.replace_users(Users::default());

@@ -121,7 +121,9 @@ pub fn merge_keys(
         let text = "--keep-ttl needs a backup, an archive or a data directory";
         return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }
-    let (state, _) = source::select(source, None, settings.drops, Some(selection))?;
+    // Only keys are sent, so no note needs to say that the users are left out.
+    let (state, _) =
+        source::select(source, None, settings.drops, Some(selection.with_users(true)))?;
     let (store, name) = (&state.content.replicated.0, text::plain(&state.name));
     if dump::keys(store).next().is_none() {
         let text = format!("no key in {name} {selection}");

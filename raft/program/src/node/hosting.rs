@@ -88,7 +88,7 @@ pub fn start_store<M: StateMachine + 'static>(
     let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
     let http = listen::for_http(&config.http_listen)?;
     let (host, mode) = (voter_report(config), config.mode);
-    let listed = config.members.len();
+    let (listed, client_timeout) = (config.members.len(), config.client_timeout);
     let process = redis_server::ProcessHooks {
         log_level: config.log_level,
         set_log_level: logging::set_level,
@@ -120,7 +120,7 @@ pub fn start_store<M: StateMachine + 'static>(
         let server =
             Rc::new(server.with_refusal_explainer(move |outcome| explaining.explain(outcome)));
         let warning = warning.map(|warning| (warning, clock::now()));
-        let backend = NodeBackend { admin, server, stored_users, warning };
+        let backend = NodeBackend { admin, server, client_timeout, stored_users, warning };
         serve_clients(listener, sentinel, http, backend, allowance)
     };
     let mut settings = node_settings::node_settings(

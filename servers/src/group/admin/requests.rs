@@ -26,6 +26,19 @@ pub enum Order {
     RaiseLevel,
 }
 
+impl Order {
+    /// Returns whether a member may lead once this request has been carried out by the `leader`.
+    pub(crate) fn lets_lead(&self, node: NodeId, leader: NodeId, present: &Membership) -> bool {
+        match self {
+            Order::HandOver(Some(to)) => node == *to && node != leader && present.is_voter(node),
+            Order::HandOver(None) => node != leader && present.is_voter(node),
+            Order::Change(wanted) if wanted.is_joint() => wanted.next_voters.contains(&node),
+            Order::Change(wanted) => wanted.voters.contains(&node),
+            Order::RaiseLevel => node == leader,
+        }
+    }
+}
+
 /// Result of an admin request that was carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdminSuccess {
@@ -207,17 +220,15 @@ impl AdminRequests {
     }
 
     /// Lets the requests go on that get a clearance for their successor, and fails those that cannot.
-    pub fn clear_successors(
-        &mut self,
-        now: Time,
-        mut clear: impl FnMut(Option<NodeId>) -> Clearance,
-    ) {
+    pub fn clear_successors(&mut self, now: Time, mut clear: impl FnMut(&Order) -> Clearance) {
         self.open.retain_mut(|open| {
             let AdminStage::Checking(deadline) = open.stage else { return true };
-            let successor = if let Order::HandOver(to) = &mut open.order { to } else { &mut None };
-            let refusal = match clear(*successor) {
+            let refusal = match clear(&open.order) {
                 Clearance::Granted(to) => {
-                    (*successor, open.stage) = (to, AdminStage::Wanted);
+                    if let Order::HandOver(successor) = &mut open.order {
+                        *successor = to;
+                    }
+                    open.stage = AdminStage::Wanted;
                     (open.began, open.until) = (now, now + open.timeout);
                     return true;
                 }

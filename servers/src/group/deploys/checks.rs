@@ -16,7 +16,7 @@ use messages::{LogIndex, NodeId};
 use states::{Micros, Time, quorum};
 
 use super::Deploys;
-use crate::group::admin::requests::Clearance;
+use crate::group::admin::requests::{Clearance, Order};
 use crate::group::apply::applier::Applier;
 use crate::group::background::BackgroundTask;
 use crate::group::outbox::Outbox;
@@ -89,6 +89,11 @@ impl Checks {
     /// Returns whether the latest check covers this entry.
     pub fn covers(&self, index: LogIndex) -> bool {
         self.latest.as_ref().is_some_and(|check| check.index >= index)
+    }
+
+    /// Returns whether the latest check covers this entry, and has finished.
+    fn has_finished(&self, index: LogIndex) -> bool {
+        self.latest.as_ref().is_some_and(|it| it.index >= index && it.stage == Stage::Finished)
     }
 
     /// Returns whether the latest check has not got its snapshot yet.
@@ -267,33 +272,38 @@ impl Deploys {
         None
     }
 
-    /// Decides whether this leader may give way to the voter `to`, or to any voter. That needs a
-    /// successor whose state is known to be the same, after all that this leader has acknowledged.
+    /// Decides whether this leader may give way as an `order` asks. That needs a successor whose
+    /// state is known to be the same, after all that this leader has acknowledged.
     pub fn clear_successor(
         &mut self,
         view: ClusterView,
         applier: &Applier<impl StateMachine>,
-        to: Option<NodeId>,
+        order: &Order,
     ) -> Clearance {
-        let (own, roster) = (view.replica().id, view.roster());
-        let mut voters =
-            roster.data_voters().filter(|it| *it != own && to.is_none_or(|to| to == *it));
-        let Some(first) = voters.next().filter(|_| makes_checks(view, applier)) else {
+        let (own, members) = (view.replica().id, view.replica().membership());
+        let is_heir = |node: &NodeId| {
+            order.lets_lead(*node, own, members) && view.kind_of(*node).holds_data()
+        };
+        let heirs = Vec::from_iter(members.all().filter(is_heir));
+        let to = if let Order::HandOver(to) = order { *to } else { None };
+        let Some(&first) = heirs.first().filter(|_| makes_checks(view, applier)) else {
             return Clearance::Granted(to); // the Raft core refuses what is impossible
         };
         let last_change = applier.deployment.last_change;
-        let mut candidates = successors(view);
-        candidates.retain(|it| to.is_none_or(|to| to == *it));
-        let is_confirmed = |node: &NodeId| self.checks.has_confirmed(*node, last_change);
-        let confirmed = candidates.iter().copied().find(is_confirmed);
-        let clearance = match candidates.iter().find(|it| !is_confirmed(it)) {
-            _ if candidates.is_empty() => return Clearance::Unheard(first),
+        let candidates = heirs.iter().copied().filter(|it| view.answers_heartbeats(*it));
+        let (confirmed, unconfirmed): (Vec<_>, Vec<_>) =
+            candidates.partition(|node| self.checks.has_confirmed(*node, last_change));
+        // The others have had as long as the snapshot took. A change of members cannot name its
+        // successor, so only a finished check keeps them from leading with another state.
+        let may_leave_others = match order {
+            Order::HandOver(_) => !confirmed.is_empty() && !self.checks.is_under_way(),
+            _ => 2 * confirmed.len() > heirs.len() && self.checks.has_finished(last_change),
+        };
+        let clearance = match unconfirmed.first() {
+            None if confirmed.is_empty() => return Clearance::Unheard(first),
             _ if !has_drained(view, applier) => return Clearance::Awaits(first),
             None => Clearance::Granted(to),
-            // The others have had as long as the snapshot took.
-            Some(_) if confirmed.is_some() && !self.checks.is_under_way() => {
-                Clearance::Granted(confirmed)
-            }
+            Some(_) if may_leave_others => Clearance::Granted(confirmed.first().copied()),
             Some(unconfirmed) => return Clearance::Awaits(*unconfirmed),
         };
         self.handed_over_at = Some(last_change);

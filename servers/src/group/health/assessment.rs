@@ -7,7 +7,7 @@ use messages::health::DataCondition;
 use messages::health::RefusedClients;
 use messages::outcomes::Fitness;
 use messages::{LogTime, NodeId};
-use states::{Micros, PeerObservations, WallTime};
+use states::{Micros, PeerObservations, Time, WallTime};
 
 use super::HealthTables;
 use super::member_health::{ProgramCheck, SelfCheck, UnhealthyReason, Vitals};
@@ -25,7 +25,12 @@ pub(crate) struct Assessment<'a> {
 
 impl<'a> Assessment<'a> {
     /// Returns the details of this node's health that the public `Status` omits.
-    pub fn self_check(&self, program: ProgramCheck, leader_log_time: Option<LogTime>) -> SelfCheck {
+    pub fn self_check(
+        &self,
+        program: ProgramCheck,
+        leader_log_time: Option<LogTime>,
+        unanswered_since: Option<Time>,
+    ) -> SelfCheck {
         let (replica, log) = (self.view.replica(), self.view.replica().log());
         // Only a leader knows these, and the status is published after most turns.
         let (mut emptied_ago, mut one_way) = (BTreeMap::new(), BTreeSet::new());
@@ -60,6 +65,7 @@ impl<'a> Assessment<'a> {
             integrity: self.own.integrity(),
             is_disputed: self.own.is_disputed(),
             readiness,
+            unanswered_since,
             refusal: program.refusal,
             emptied_ago,
             counted_incarnations,

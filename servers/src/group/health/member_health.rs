@@ -81,6 +81,9 @@ pub struct SelfCheck {
     pub is_disputed: bool,
     /// Whether the cluster can rely on this node while another node restarts.
     pub readiness: Result<(), UnhealthyReason>,
+    /// Since when this node's forwarded requests have been waiting without any reply. A node that
+    /// hears its leader but cannot reach it seems healthy otherwise.
+    pub unanswered_since: Option<Time>,
     /// Why the application's program will not become ready by itself.
     pub refusal: Option<String>,
     /// From a leader at level 11, how long ago members have returned with an empty directory, in

@@ -55,6 +55,8 @@ pub struct ForwardedCopies {
     window: usize,
     heartbeat: Micros,
     client_timeout: Micros,
+    /// When a leader has last replied to any copy.
+    answered_at: Time,
 }
 
 /// A forwarded copy or poll that may still be answered.
@@ -62,6 +64,7 @@ pub struct ForwardedCopies {
 struct InFlightCopy {
     request: RequestId,
     bytes: usize,
+    sent_at: Time,
     /// The numbers of the polls that follow this copy.
     polls: Vec<u64>,
     /// If this is a poll, the number of the copy that it follows.
@@ -71,8 +74,8 @@ struct InFlightCopy {
 }
 
 impl InFlightCopy {
-    fn new(request: RequestId, bytes: usize, follows: Option<u64>) -> InFlightCopy {
-        InFlightCopy { request, bytes, polls: Vec::new(), follows, answer: Vec::new() }
+    fn new(request: RequestId, bytes: usize, follows: Option<u64>, sent_at: Time) -> InFlightCopy {
+        InFlightCopy { request, bytes, sent_at, polls: Vec::new(), follows, answer: Vec::new() }
     }
 }
 
@@ -99,6 +102,7 @@ impl ForwardedCopies {
             window: settings.forward_window_bytes,
             heartbeat,
             client_timeout: settings.client_timeout,
+            answered_at: Time::default(),
         }
     }
 
@@ -129,7 +133,7 @@ impl ForwardedCopies {
         if is_plain_protocol {
             requests.set_without_origin(id);
         }
-        let number = self.add(InFlightCopy::new(id, requests[id].bytes, None));
+        let number = self.add(InFlightCopy::new(id, requests[id].bytes, None, now));
         requests.count_copy(id);
         requests.set_last_sent(id, number);
         let repeat = self.overdue_at(&requests[id], now);
@@ -161,7 +165,7 @@ impl ForwardedCopies {
             return None;
         };
         self.out.get_mut(&copy.number)?.polls.push(self.next);
-        let number = self.add(InFlightCopy::new(id, 0, Some(copy.number)));
+        let number = self.add(InFlightCopy::new(id, 0, Some(copy.number), now));
         requests.set_last_sent(id, number);
         let repeat = self.overdue_at(&requests[id], now);
         let first = requests.set_forwarded(id, ForwardedCopy { repeat, ..copy });
@@ -200,6 +204,7 @@ impl ForwardedCopies {
         reply: ForwardReply,
         now: Time,
     ) -> Option<(RequestId, ReplyEffect)> {
+        self.answered_at = now;
         let (id, copy) = self.awaited(requests, reply.request_id, from)?;
         let request = &requests[id];
         let outcome = match reply.outcome {
@@ -243,6 +248,7 @@ impl ForwardedCopies {
         now: Time,
     ) -> (ForwardReplyAck, Option<ForwardReply>) {
         let ForwardReplyPart { request_id, total_size, offset, bytes } = part;
+        self.answered_at = now;
         let Some(out) = self.awaited(requests, request_id, from).and(self.out.get_mut(&request_id))
         else {
             return (ForwardReplyAck { request_id, received_bytes: total_size }, None);
@@ -319,6 +325,11 @@ impl ForwardedCopies {
         let Some(out) = self.out.remove(&number) else { return };
         self.bytes -= out.bytes;
         out.polls.into_iter().for_each(|poll| self.forget(poll));
+    }
+
+    /// Returns since when a copy has been waiting without any reply from the leader, if one waits.
+    pub fn unanswered_since(&self) -> Option<Time> {
+        Some(self.out.first_key_value()?.1.sent_at.max(self.answered_at))
     }
 
     /// Returns the number of copies that may still be answered.

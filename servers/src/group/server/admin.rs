@@ -33,12 +33,7 @@ impl<M: StateMachine> Server<M> {
             return self.admin.requests.refuse(AdminError::OlderArchiver(member));
         }
         let own = self.replica().id;
-        let ends_leadership = match &order {
-            Order::HandOver(_) => true,
-            Order::Change(wanted) if wanted.is_joint() => !wanted.next_voters.contains(&own),
-            Order::Change(wanted) => !wanted.voters.contains(&own),
-            Order::RaiseLevel => false,
-        };
+        let ends_leadership = !order.lets_lead(own, own, self.replica().membership());
         let number = self.admin.requests.add(order, self.now, self.settings.client_timeout);
         if ends_leadership && makes_checks(self.view(), &self.applier) {
             // Callers wait meanwhile. A stopping leader has no choice but to let them.

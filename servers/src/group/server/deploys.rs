@@ -49,7 +49,7 @@ impl<M: StateMachine> Server<M> {
             && (self.admin.requests.has_planned_handover()
                 || self.deploys.is_stopping()
                 || is_leaving);
-        let clear = |to| self.deploys.clear_successor(view, &self.applier, to);
+        let clear = |order: &_| self.deploys.clear_successor(view, &self.applier, order);
         self.admin.requests.clear_successors(self.now, clear);
     }
 

@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use messages::NodeId;
+use messages::outcomes::Fitness;
 
 use super::Server;
 use crate::group::apply::applier::Applier;
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::health::assessment::Assessment;
 use crate::group::health::member_health::SelfCheck;
-use crate::group::health::verdict::Evidence;
+use crate::group::health::verdict::{Evidence, Obstacle};
 use crate::group::integrity::DataChecks;
 use crate::group::integrity::digests::MachineWarnings;
 use crate::group::snapshots::SnapshotState;
@@ -61,12 +62,18 @@ impl<M: StateMachine> Server<M> {
     /// Returns the details of this node's health that the public `Status` omits.
     pub fn self_check(&self) -> SelfCheck {
         let program = self.deploys.check_program(self.view(), &self.applier);
-        self.members().self_check(program, self.leader_log_time)
+        let unanswered_since = self.requests.forwarded.unanswered_since();
+        self.members().self_check(program, self.leader_log_time, unanswered_since)
     }
 
     /// Returns what the members have reported; nothing unless this node leads.
     pub fn evidence(&self) -> Evidence {
-        self.members().evidence(self.snapshots.are_failing(&self.applier))
+        let mut evidence = self.members().evidence(self.snapshots.are_failing(&self.applier));
+        // Such a leader only passes its log on.
+        if self.deploys.fitness() == Fitness::SetAside && self.view().leads() {
+            evidence.obstacle = Some(Obstacle::WrongData);
+        }
+        evidence
     }
 
     pub(crate) fn machine_warnings(&self) -> MachineWarnings {

@@ -87,7 +87,8 @@ impl Context {
         for (address, its) in round.reports_by_address().filter(|(_, its)| is_behind(its)) {
             let stops =
                 its.lineage.successor().is_none() && own.lineage.mandate.cluster != its.cluster;
-            let (mut mandate, mut hosts) = (own.lineage.mandate, addresses(own));
+            let mut mandate = its.lineage.after_hearing(&own.lineage);
+            let mut hosts = addresses(own);
             let is_outdated = its.supported < Level::FIFTEENTH;
             if is_outdated {
                 // Version 0.6.0 can only be told the id of its successor.
@@ -127,7 +128,9 @@ impl Context {
         let mut old_hosts = BTreeSet::new();
         for address in &self.settings.takeover_state.old_hosts {
             match round.answer(address) {
-                Some(HostAnswer::Report(its)) if !its.lineage.is_of_same_service(&own.lineage) => {}
+                Some(HostAnswer::Report(its))
+                    if !its.lineage.is_of_same_service(&own.lineage)
+                        && !own.lineage.replaces(&its.lineage) => {}
                 Some(HostAnswer::Empty(_)) => {}
                 Some(HostAnswer::Report(its)) if its.lineage.successor().is_none() => {
                     old_hosts.extend(addresses(its).into_iter().chain([address.clone()]));

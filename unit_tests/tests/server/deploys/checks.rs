@@ -1,7 +1,7 @@
 //! The checks of a large state, in which another fee shows in no reply and in no cheap digest. Each
 //! test runs with a program that has the same fields, and with one that has a new field.
 
-use messages::NodeId;
+use messages::{Learner, Membership, NodeId};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -89,6 +89,30 @@ fn a_requested_transfer_hands_over_the_state() {
         assert_ne!(deploy.cluster.leader_among(&[1, 2, 3]), Some(1));
         deploy.cluster.stop(1);
         deploy.data_nodes = vec![2, 3];
+        deploy.assert_old_fees(2);
+    }
+}
+
+#[test]
+fn a_change_to_other_voters_hands_over_the_state() {
+    for mut deploy in deploys(false) {
+        let change = |deploy: &mut Deploy, voters: &[u64], learners: &[u64]| {
+            let learner =
+                |id: &u64| Learner { node: NodeId(*id), joins: false, replaces: [].into() };
+            let wanted = Membership {
+                voters: voters.iter().copied().map(NodeId).collect(),
+                learners: learners.iter().map(learner).collect(),
+                ..Membership::clone(deploy.cluster.server(1).replica().membership())
+            };
+            deploy.cluster.server_mut(1).administer(Order::Change(wanted.into()));
+            deploy.run_for(3_000);
+        };
+        change(&mut deploy, &[1], &[2, 3]);
+        [2, 3].into_iter().for_each(|id| deploy.replace(id, 1));
+        deploy.write_and_wait(1);
+        assert_eq!(deploy.fees(2), [OLD_FEE, 5], "nothing has shown the difference yet");
+        change(&mut deploy, &[2, 3], &[1]);
+        assert!(deploy.cluster.leader_among(&[2, 3]).is_some(), "{:#?}", deploy.history);
         deploy.assert_old_fees(2);
     }
 }

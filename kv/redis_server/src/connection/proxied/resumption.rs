@@ -13,6 +13,8 @@ use super::Stay;
 use crate::backend::{Backend, Batching};
 use crate::connection::Connection;
 use crate::proxy_protocol::{self, End, Open};
+use crate::server::encryption::Tls;
+use crate::server::login::is_loopback;
 
 const REPLY_IS_LOST: &[u8] =
     b"-APPLIED the command was applied, but its node failed and its reply was not kept\r\n";
@@ -31,6 +33,9 @@ impl<B: Backend> Connection<B> {
         self.requests.admission.is_resuming = true;
         self.input.expect_frames(open.answered, open.stamp);
         self.client_session.client.proxied_for.set(Some(open.client));
+        if !is_loopback(open.client) {
+            self.client_session.client.tls.set(Tls::No); // only the proxy's own link may be encrypted
+        }
         let refusal = self.client_session.login.on_proxied(open.client);
         let (has_commands, is_in_doubt) = (open.setup_bytes > 0, open.doubt.is_some());
         // The log holds only a hash of the token, so that those who read it cannot take the lane.

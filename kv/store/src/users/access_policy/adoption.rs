@@ -1,7 +1,7 @@
 //! Decides which of the settings that nodes report become the policy. A missing setting must never
 //! weaken it, and no setting must bring back a revoked password.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use messages::NodeId;
@@ -30,7 +30,7 @@ impl Users {
         policy.reports.insert(*node, Reported { settings: *settings, is_edited });
         if policy.is_agreed {
             for key in Key::ALL.into_iter().filter(is_changed) {
-                if voters.contains(node) && policy.has_support(key, settings, voters) {
+                if policy.has_support(key, (*node, settings), voters) {
                     users.adopt(&mut policy, key, settings);
                 }
             }
@@ -74,22 +74,24 @@ impl Users {
         }
     }
 
-    /// Gives the users of a backup the policy of the cluster that they are restored into. The
-    /// backup's password stays if that has none.
-    pub fn keep_policy(&mut self, running: &AccessPolicy) {
-        let own = self.policy.take().unwrap_or_default();
-        let mut policy = match (running.adopted.password, own.adopted.password) {
-            (None, password @ Some(_)) => {
-                let adopted = AccessSettings { password, ..running.adopted };
-                AccessPolicy { adopted, is_agreed: true, reports: BTreeMap::new(), ..own }
-            }
-            // The passwords that have replaced a revoked one go with the running cluster's users.
-            _ => {
-                AccessPolicy { changes: own.changes, is_password_revoked: false, ..running.clone() }
-            }
-        };
-        policy.may_drop_password = false;
-        self.set_policy(policy);
+    /// Gives the users of a backup the policy of the cluster that they are restored into, and returns
+    /// true. Returns false instead if that would forget a revocation, or drop the password.
+    #[must_use]
+    pub fn keep_policy(&mut self, running: &AccessPolicy) -> bool {
+        let own = self.policy.clone().unwrap_or_default();
+        // The two policies may have different salts, so their passwords cannot be compared.
+        let has_revoked = own.revocations() > 0 || self.node_passwords.are_revoked;
+        if has_revoked || (own.adopted.password.is_some() && running.adopted.password.is_none()) {
+            return false;
+        }
+        // The passwords that have replaced a revoked one go with the running cluster's users.
+        self.set_policy(AccessPolicy {
+            changes: own.changes,
+            is_password_revoked: false,
+            may_drop_password: false,
+            ..running.clone()
+        });
+        true
     }
 
     fn with_policy_change(&self, mut users: Users, policy: AccessPolicy) -> Option<Users> {

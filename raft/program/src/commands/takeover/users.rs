@@ -162,7 +162,9 @@ fn has_newer_users(content: &Content, cluster: ClusterId, users: &Users) -> bool
     let source = export::users(&content.replicated.0);
     let is_successor =
         !source.are_initial() && content.meta.roles.predecessors().contains(&cluster);
-    (content.cluster == cluster || is_successor) && source.acl_version() > users.acl_version()
+    // Within one cluster, that includes a password which only the nodes' settings have changed.
+    (content.cluster == cluster && source.version() > users.version())
+        || (is_successor && source.acl_version() > users.acl_version())
 }
 
 /// Returns whether the content is of a predecessor, whose users were changed after the running cluster

@@ -14,13 +14,18 @@ use servers::monitoring::observer::StageDurations;
 use servers::node::request_batching::HangUp;
 use servers::os::{clock, lazy_timer};
 use states::Time;
+use succession::Lineage;
 
 use super::stored_users::StoredUsers;
+
+/// Time without any reply to its forwarded requests after which a node sends its proxies away.
+const MAX_UNANSWERED: Duration = Duration::from_secs(1);
 
 /// The Redis server's interface to its node.
 pub struct NodeBackend {
     pub admin: Arc<Admin>,
     pub server: Rc<RedisServer>,
+    pub client_timeout: Duration,
     /// The persisted ACL users, if this node is a witness.
     pub stored_users: Option<Arc<StoredUsers>>,
     /// A warning about the node's settings, and the time since which it holds.
@@ -92,7 +97,15 @@ impl Backend for NodeBackend {
     }
 
     fn is_ready(&self) -> bool {
-        self.admin.why_not_ready().is_none()
+        // The proxy must have the time to resume the waiting requests at another node.
+        let patience = MAX_UNANSWERED.min(self.client_timeout / 2);
+        let since = self.admin.mailbox.published().checked_status().1.unanswered_since;
+        let waited = since.map(|since| Duration::from_micros((clock::now() - since).0));
+        self.admin.why_not_ready().is_none() && waited < Some(patience)
+    }
+
+    fn lineage(&self) -> Option<Lineage> {
+        Some(self.admin.lineage())
     }
 
     fn stages(&self) -> StageDurations {

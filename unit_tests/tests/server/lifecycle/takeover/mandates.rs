@@ -55,13 +55,15 @@ fn only_a_flag_replaces_absent_hosts_and_unclear_restores_are_refused() {
 fn old_node(
     cluster: u64,
     superseded: &[u64],
-    inherited: &[u64],
+    inherited: &[(u64, u64)],
     file: Value,
 ) -> (TakeoverState, Lineage) {
     let state = TakeoverState::from(serde_json::from_value::<Recorded>(file).unwrap());
-    let copied = |old: &u64| Supersession { old: ClusterId(*old), successor: ClusterId(99) };
+    let copied =
+        |it: &(u64, u64)| Supersession { old: ClusterId(it.0), successor: ClusterId(it.1) };
+    let olds = inherited.iter().map(|it| &it.0);
     let roles = MemberRoles {
-        superseded: superseded.iter().chain(inherited).copied().map(ClusterId).collect(),
+        superseded: superseded.iter().chain(olds).copied().map(ClusterId).collect(),
         inherited: inherited.iter().map(copied).collect(),
         ..MemberRoles::default()
     };
@@ -79,9 +81,12 @@ fn the_takeovers_of_version_0_6_keep_their_order() {
         old_node(3, &[1, 2], &[], json!({})),
         (TakeoverState::default(), chosen(ClusterId(4), ClusterId(1), CLOCK)),
     ];
-    let (_, copy) = old_node(5, &[], &[1, 2, 3], json!({}));
+    // A restore of cluster 2, in place or as a copy, stops only what that had replaced for good.
+    let (_, restored) = old_node(5, &[], &[(1, 2)], json!({}));
     for (place, (state, own)) in history.iter().enumerate() {
-        assert_eq!(state.after_hearing(own, [&copy]), *state);
+        let next = state.after_hearing(own, [&restored]);
+        assert_eq!(next.successor_of(own.cluster), (place == 0).then_some(ClusterId(5)));
+        assert_eq!(restored.after_hearing(own), restored.mandate);
         for (other_place, (_, other)) in history.iter().enumerate() {
             let stops = state.after_hearing(own, [other]).successor_of(own.cluster).is_some();
             assert_eq!(
@@ -96,4 +101,18 @@ fn the_takeovers_of_version_0_6_keep_their_order() {
         |place: usize| state.after_hearing(&stopped, [&history[place].1]).stop.is_some();
     assert_eq!([0, 1, 2, 3].map(stop_after), [true, true, false, true]);
     assert_eq!(history[0].1.after_hearing(&stopped).cluster, ClusterId(2));
+}
+
+#[test]
+fn a_cluster_that_version_0_6_has_resumed_stops_for_a_restore_of_its_backup() {
+    let (state, resumed) = old_node(1, &[], &[], json!({ "abandoned": [["1", "2"]] }));
+    let (_, moved) = old_node(3, &[1], &[], json!({}));
+    let (_, mut abandoned) = old_node(2, &[1], &[], json!({}));
+    abandoned.mandate = abandoned.after_hearing(&resumed);
+    assert_eq!(abandoned.successor(), Some(ClusterId(1)));
+    assert_eq!(
+        state.after_hearing(&resumed, [&moved]).successor_of(ClusterId(1)),
+        Some(ClusterId(3))
+    );
+    assert_eq!(moved.informed_by([&resumed, &abandoned]), moved);
 }
