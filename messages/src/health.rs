@@ -98,6 +98,8 @@ pub enum Handicap {
     SlowLinks,
     /// Its snapshots fail, or have long kept it from applying entries.
     HeldUp,
+    /// It needs long to apply the entries that it has stored.
+    Behind,
 }
 
 /// The health report that a node periodically sends to all other members. Each report replaces the

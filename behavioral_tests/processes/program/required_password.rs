@@ -207,6 +207,24 @@ fn a_node_without_tls_is_closed_until_the_floor_is_lowered() {
 }
 
 #[test]
+#[ignore = "needs the newest released program in $RELEASED_RAFT"]
+fn before_the_level_rises_a_host_without_the_password_is_closed() {
+    let released = std::env::var("RELEASED_RAFT").expect("$RELEASED_RAFT");
+    let mut cluster = Cluster::create(&three().program(released.as_ref()));
+    for node in cluster.all() {
+        cluster.node(node).program = crate::common::program().into();
+    }
+    cluster.start_all();
+    await_some("the requirement", || {
+        let report = ask(&mut logged_in(&cluster, 2, "hush"), &["RAFT.STATUS"]);
+        let Reply::Bulk(json) = report else { return None };
+        String::from_utf8_lossy(&json).contains("\"users\":true").then_some(())
+    });
+    restart(&mut cluster, 2, "");
+    assert_refused(&mut cluster.client(2), &["GET", "a"], "NOAUTH");
+}
+
+#[test]
 fn clients_are_kept_away_from_the_only_protected_node() {
     let mut cluster = Cluster::bootstrap(3, &[SECRET, ("RAFT_CLIENT_PROTECTED", "false")]);
     cluster.start_all();

@@ -79,7 +79,11 @@ pub struct Link {
 
 /// Returns whether a node's error is temporary, and says nothing about the request itself.
 pub fn is_transient(reply: &Reply) -> bool {
-    let is_one = |text: &str| matches!(text.split(' ').next(), Some("TRYAGAIN" | "UNCERTAIN"));
+    // The refusal of a part of a pipeline has the code `ERR`.
+    let is_one = |text: &str| {
+        matches!(text.split(' ').next(), Some("TRYAGAIN" | "UNCERTAIN"))
+            || text.contains("safe to repeat")
+    };
     reply.is_unavailable() || matches!(reply, Reply::Error(text) if is_one(text))
 }
 
@@ -261,5 +265,17 @@ impl Link {
         let cluster = self.cluster.new_client();
         let link = Link { has_answered: true, ..Link::new(cluster).with_timeout(self.timeout) };
         Ok(Feeder::new(link, from, max_request.min(store::MAX_UNSTAGED)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_refusal_of_a_part_of_a_pipeline_is_transient() {
+        let error = |text: &str| Reply::Error(text.to_owned());
+        assert!(is_transient(&error("ERR no leader for 2.5 s; not applied, safe to repeat")));
+        assert!(!is_transient(&error("ERR DUMP payload version or checksum are wrong")));
     }
 }

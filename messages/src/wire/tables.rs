@@ -149,6 +149,7 @@ kinds! { Handicap {
     2 [] (SlowDisk)
     3 [] (SlowLinks)
     4 [] (HeldUp)
+    5 [] (Behind)
 } }
 
 record! { RetiredField [kind] }

@@ -197,6 +197,7 @@ VALUES = {
     "content/health/slow_disk": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (2,)),
     "content/health/slow_links": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (3,)),
     "content/health/held_up": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (4,)),
+    "content/health/behind": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (5,)),
     "content/outcomes/records": (15, (1, (9, 300, [RECORD, *DIGESTS, FINISHED]), 70_000)),
     "content/outcomes/request": (15, (2, 300, True, 70_000)),
     "content/outcomes/repair": (15, (3, 70_000, DIGESTS[0])),
@@ -262,7 +263,7 @@ OMITTED = [
     (VALUES["content/health/heard"], ((1,),) * 5),
     *((VALUES[f"content/health/{kind}"], ((1,),) * 4) for kind in ("consent", "held_by_setting", "held_by_archiver")),
     *((VALUES[f"content/health/{kind}"], ((1,),) * 3) for kind in ("reluctant", "set_aside", "disputed")),
-    *((VALUES[f"content/health/{kind}"], ((1,),)) for kind in ("slow_disk", "slow_links", "held_up")),
+    *((VALUES[f"content/health/{kind}"], ((1,),)) for kind in ("slow_disk", "slow_links", "held_up", "behind")),
     (RECORD, ((0, 0, 0), [], False)),
     *((record, (False,)) for record in DIGESTS),
 ]

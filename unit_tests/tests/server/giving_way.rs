@@ -88,6 +88,31 @@ fn a_full_leader_gives_way_although_it_reaches_too_few_nodes_with_space() {
 }
 
 #[test]
+fn a_node_that_is_late_in_applying_does_not_stay_the_leader() {
+    for (late, current) in [(2, 3), (3, 2)] {
+        let mut bench = Bench::newest(3);
+        bench.server_mut(late).apply_backpressure(true);
+        bench.submit(1, vec![command("a")]);
+        bench.run_for(2_000);
+        bench.server_mut(1).administer(Order::HandOver(Some(NodeId(late))));
+        bench.run_for(100);
+        bench.stop(1);
+        bench.run_for(2_000);
+        assert_eq!(bench.leader_among(&[2, 3]), Some(current));
+    }
+}
+
+#[test]
+fn a_leader_that_is_late_only_with_its_own_entries_stays() {
+    let mut bench = Bench::newest(3);
+    let before = term(&bench, 1);
+    bench.server_mut(1).apply_backpressure(true);
+    bench.submit(1, vec![command("a")]);
+    bench.run_for(5_000);
+    assert_eq!(term(&bench, 1), before);
+}
+
+#[test]
 fn a_throttled_leader_gives_way_only_to_a_node_that_is_not() {
     let mut bench = Bench::newest(3);
     let before = term(&bench, 1);

@@ -204,8 +204,22 @@ fn no_setting_revives_a_revoked_password() {
             "#ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad revoke-node-passwords, all=A",
             "",
         ),
-        (">A revoke-node-passwords, all=A, all=B", "B"),
+        (">A revoke-node-passwords, all=A, all=B", "A"),
+        (">A revoke-node-passwords, all=A, restore, all=B", "A"),
+        (">A revoke-node-passwords, all=A, >B, all=B", "B"),
     ]);
+}
+
+#[test]
+fn the_users_of_a_source_without_a_password_do_not_revive_that_of_the_nodes() {
+    let running = after("all=A, resetpass >B");
+    for (source, expected) in [(">C", "C"), ("all=A, >C", "AC")] {
+        let mut store = after(source);
+        let mut users = export::users(&store).clone();
+        assert!(users.keep_policy(export::users(&running).policy().unwrap()));
+        store.replace_users(users);
+        assert_eq!(admitted(&mut store), expected, "{source}");
+    }
 }
 
 #[test]

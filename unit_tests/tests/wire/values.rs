@@ -397,6 +397,7 @@ fn server_cases() -> Vec<Case> {
         case("content/health/slow_disk", handicapped(Handicap::SlowDisk)),
         case("content/health/slow_links", handicapped(Handicap::SlowLinks)),
         case("content/health/held_up", handicapped(Handicap::HeldUp)),
+        case("content/health/behind", handicapped(Handicap::Behind)),
         case("content/outcomes/records", outcomes::records()),
         case("content/outcomes/request", outcomes::request(70_000)),
         case("content/outcomes/repair", outcomes::repair()),

@@ -16,7 +16,8 @@ pub const SECRET: &str = "cluster.secret";
 pub const TLS_CLIENTS: &str = "tls.clients";
 /// Other nodes need TLS.
 pub const TLS_PEERS: &str = "tls.peers";
-const CERTIFICATES: &str = "tls.client_certificates";
+/// Clients need a certificate.
+pub const CERTIFICATES: &str = "tls.client_certificates";
 
 /// The request by which a connection that has proved the secret says that it is no node. During
 /// bootstrap, it then gets the reason for waiting instead of the node's offer.

@@ -38,6 +38,24 @@ fn own_report(server: &RedisServer, status: &Status, users: &Users) -> Report {
     }
 }
 
+/// Returns the command by which level 14 learns whether this node has a password, if one is due. A
+/// node that `was_recorded` only corrects its entry, or a requirement would return once it is lifted.
+fn password_report(
+    server: &RedisServer,
+    (status, users): (&Status, &Users),
+    was_recorded: &mut bool,
+) -> Option<Vec<u8>> {
+    let holds_data = |node: &_| server.kind_of(*node).holds_data();
+    let members = BTreeSet::from_iter(status.membership.all().filter(holds_data));
+    let (recorded, has_password) = (users.node_passwords(), server.access_control.has_password());
+    let is_holder = recorded.holders.contains(&status.id);
+    *was_recorded |= is_holder || recorded.is_required;
+    let mut wanted = recorded.clone();
+    wanted.report(status.id, has_password, &members);
+    ((is_holder || !*was_recorded) && wanted != *recorded)
+        .then(|| access_commands::report_password(status.id, has_password, &members))
+}
+
 /// Returns whether this node may serve data by the policy that it has fetched. It may not if its
 /// own settings are about to change that, or it would briefly accept a password that was replaced.
 pub fn settle(server: &RedisServer, status: &Status) -> bool {
@@ -65,7 +83,7 @@ pub async fn keep_settings_reported(server: &RedisServer, backend: &impl Backend
     let (access_control, clock) = (&server.access_control, server.settings.clock);
     let patience =
         if server.settings.access.is_self_formed { PATIENCE_AFTER_FORMING } else { PATIENCE };
-    let mut followed_at = clock();
+    let (mut followed_at, mut was_recorded) = (clock(), false);
     loop {
         let (status, users) = (backend.status(), access_control.mirror.users());
         let mut report = own_report(server, &status, &users);
@@ -76,14 +94,18 @@ pub async fn keep_settings_reported(server: &RedisServer, backend: &impl Backend
             report.absent.extend(presence.iter().filter(|(_, it)| it.is_down).map(|(id, _)| *id));
         }
         // A node without data may know only the first members, and take itself for a majority.
-        let is_due = status.level >= Level::FIFTEENTH
-            && !access_control.is_witness
+        let may_report = !access_control.is_witness
             && server.has_data(|| status.clone())
-            && report.members.contains(&status.id)
-            && users.after_report(&report).is_some();
-        if is_due && status.leader.is_some() {
+            && report.members.contains(&status.id);
+        let command = match status.level {
+            _ if !may_report || status.level < Level::FOURTEENTH => None,
+            Level::FOURTEENTH => password_report(server, (&status, &users), &mut was_recorded),
+            _ => users.after_report(&report).map(|_| access_commands::report(&report)),
+        };
+        let is_due = command.is_some();
+        if let Some(command) = command.filter(|_| status.leader.is_some()) {
             // After a failure, the next check finds the same difference.
-            let operations = vec![Operation::Command(access_commands::report(&report).into())];
+            let operations = vec![Operation::Command(command.into())];
             backend.submit(Batch { arrived: clock(), operations, stale: None }).await;
         }
         // A witness never receives the users through the log, and other nodes may lag.

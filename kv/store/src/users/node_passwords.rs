@@ -35,7 +35,7 @@ impl NodePasswords {
     }
 
     /// Records a node's report. A password becomes required once all `members` have one.
-    pub(crate) fn report(&mut self, node: NodeId, has_password: bool, members: &BTreeSet<NodeId>) {
+    pub fn report(&mut self, node: NodeId, has_password: bool, members: &BTreeSet<NodeId>) {
         if self.is_required {
             return;
         }

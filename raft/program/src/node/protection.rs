@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use admin::protocol::protection::{Locks, PASSWORD, SECRET, TLS_CLIENTS, TLS_PEERS, USERS};
+use admin::protocol::protection::{
+    CERTIFICATES, Locks, PASSWORD, SECRET, TLS_CLIENTS, TLS_PEERS, USERS,
+};
 use client::status::{ClusterStatus, TroubleStatus};
 use client::{Client, Reply, login};
 use config::Transport;
 use config::create::{CreatedNode, Protection};
 use console::exit::{self, Failure};
-use messages::ClusterId;
+use messages::{ClusterId, Level};
 
 use crate::options;
 
@@ -39,8 +41,8 @@ pub fn ask(address: &str, cluster: &str) -> Locks {
     Locks::from([(key.to_owned(), is_on)])
 }
 
-/// Returns a warning for each member whose peer port lacks a protection that another has. `newcomer` is the
-/// name and address of a node that is about to join.
+/// Returns a warning for each member that lacks a protection that another has, unless the cluster's
+/// access policy provides it. `newcomer` is the name and address of a node that is about to join.
 pub fn unprotected_members(
     status: &ClusterStatus,
     newcomer: Option<(&str, &str)>,
@@ -56,8 +58,13 @@ pub fn unprotected_members(
     });
     let with = |key: &str| nodes.iter().find(|(_, locks)| locks.get(key) == Some(&true));
     let lack = |key: &str| with(key).map(|(other, _)| format!("{key}, as node {other} does"));
+    let mut keys = vec![SECRET, TLS_PEERS];
+    if status.level.is_some_and(|level| Level(level) < Level::FIFTEENTH) {
+        keys.extend([TLS_CLIENTS, CERTIFICATES]);
+        keys.extend(with(USERS).is_none().then_some(PASSWORD));
+    }
     let warning = |(name, locks): &(&str, Locks)| {
-        let off = [SECRET, TLS_PEERS].into_iter().filter(|key| locks.get(*key) == Some(&false));
+        let off = keys.iter().copied().filter(|key| locks.get(*key) == Some(&false));
         let lacks: Vec<String> = off.filter_map(lack).collect();
         (!lacks.is_empty()).then(|| TroubleStatus {
             node: (*name).to_owned(),

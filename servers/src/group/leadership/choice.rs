@@ -42,6 +42,7 @@ impl Drawback {
         match handicap {
             Handicap::None => None,
             Handicap::SlowDisk => Some(Drawback::SlowDisk),
+            Handicap::Behind => Some(Drawback::NotReady),
             Handicap::SlowLinks => Some(Drawback::SlowLinks),
             Handicap::HeldUp => Some(Drawback::HeldUp),
         }

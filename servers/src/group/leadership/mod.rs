@@ -1,9 +1,10 @@
 //! Lets the best voter lead.
 //!
 //! [`choice`] decides, from facts about each voter. `contenders` gathers those facts, and
-//! [`slow_disk`], `link_trials` and `priority` detect some of them. A node tells the others its own [`Handicap`], so
+//! [`slow_disk`], `apply_lag`, `link_trials` and `priority` detect some of them. A node tells the others its own [`Handicap`], so
 //! that every leader ranks the voters alike.
 
+mod apply_lag;
 pub mod choice;
 pub(super) mod contenders;
 pub(super) mod link_trials;
@@ -14,6 +15,7 @@ use messages::health::Handicap;
 use messages::{Content, Level, NodeId, Term};
 use states::{Micros, Time};
 
+use self::apply_lag::ApplyLag;
 use self::choice::{Attempts, Drawback};
 use self::link_trials::LinkTrials;
 use self::priority::Offers;
@@ -32,6 +34,7 @@ const SLOW_LINKS_MEMORY: Micros = Micros(60_000_000);
 pub(super) struct LeadershipTables {
     pub offers: Offers,
     pub slow_disk: SlowDisk,
+    pub apply_lag: ApplyLag,
     pub trials: LinkTrials,
     /// The handicap in this node's health reports.
     reported_handicap: Handicap,
@@ -50,6 +53,7 @@ impl LeadershipTables {
         LeadershipTables {
             offers: Offers::new(settings.priority),
             slow_disk: SlowDisk::default(),
+            apply_lag: ApplyLag::default(),
             trials: LinkTrials::new(settings),
             reported_handicap: Handicap::None,
             must_step_down: false,
@@ -125,15 +129,17 @@ impl LeadershipTables {
         match () {
             () if self.is_held_up => Handicap::HeldUp,
             () if now < self.has_slow_links_until => Handicap::SlowLinks,
+            () if self.apply_lag.is_behind() => Handicap::Behind,
             () if self.slow_disk.is_in_doubt() => Handicap::SlowDisk,
             () => Handicap::None,
         }
     }
 
-    /// Returns the gravest fault of the disk or the snapshots that this node has right now.
+    /// Returns the gravest fault of the disk, the snapshots or the state that this node has right now.
     fn present_fault(&self) -> Option<Drawback> {
         let slow_disk = self.slow_disk.lags().then_some(Drawback::SlowDisk);
-        self.is_held_up.then_some(Drawback::HeldUp).or(slow_disk)
+        let behind = self.apply_lag.is_behind().then_some(Drawback::NotReady);
+        self.is_held_up.then_some(Drawback::HeldUp).or(behind).or(slow_disk)
     }
 
     /// Records and logs that a transfer begins.
@@ -145,6 +151,7 @@ impl LeadershipTables {
         match reason {
             Drawback::LowerPriority => info!("giving way to a node with a higher priority"),
             Drawback::NewerVersion => info!("giving way to a node that runs an older version"),
+            Drawback::NotReady => info!("giving way to a node that has applied more of the log"),
             Drawback::SlowLinks => warn!(
                 "giving up leadership, because writes time out and the links between the other nodes \
                  are much faster: check the speed and the MTU of this host's links"

@@ -22,6 +22,7 @@ impl<M: StateMachine> Server<M> {
             lacks_snapshots,
             self.now,
         );
+        self.leadership.apply_lag.update(view!(self), self.applier.applied());
         let faster = self.leadership.advance_trials(view!(self), &mut self.outbox);
         if self.leadership.update_handicap(self.now) {
             self.report_at_once();

@@ -84,10 +84,12 @@ impl Users {
         if has_revoked || (own.adopted.password.is_some() && running.adopted.password.is_none()) {
             return false;
         }
-        // The passwords that have replaced a revoked one go with the running cluster's users.
+        // The passwords that have replaced a revoked one go with the running cluster's users, so that
+        // one returns if the source has had a password of the nodes.
+        let has_password = own.adopted.password.is_some() || self.node_passwords.are_in_use();
         self.set_policy(AccessPolicy {
             changes: own.changes,
-            is_password_revoked: false,
+            is_password_revoked: running.is_password_revoked && !has_password,
             may_drop_password: false,
             ..running.clone()
         });
@@ -112,11 +114,11 @@ impl Users {
         let mut all = voters.iter().filter_map(|voter| policy.reported_by(*voter));
         policy.adopted.is_protected = all.any(|it| it.is_protected);
         policy.adopted.tls = of.tls;
-        let were_revoked = std::mem::take(&mut self.node_passwords.are_revoked);
         self.adopt(policy, Key::Password, of);
-        // Level 14 has revoked the settings whatever their value, unless `default` has it too.
-        if were_revoked && let Some(password) = &of.password {
-            policy.is_password_revoked = self.place_of(password, policy.salt).is_none();
+        if self.node_passwords.are_revoked
+            && let Some(password) = &of.password.filter(|_| of.password == policy.adopted.password)
+        {
+            policy.is_password_revoked = self.may_be_revoked(password, policy);
         }
         (policy.is_agreed, policy.was_serving) = (true, false);
         Key::ALL.into_iter().for_each(|key| policy.clear_edits(key));
@@ -124,6 +126,7 @@ impl Users {
 
     fn adopt(&mut self, policy: &mut AccessPolicy, key: Key, settings: &AccessSettings) {
         let floor = policy.adopted.tls;
+        let is_first = !policy.is_agreed && policy.adopted.password.is_none();
         match (key, settings.password) {
             (Key::Protected, _) => policy.adopted.is_protected = settings.is_protected,
             (Key::Tls, _) if settings.tls >= floor || floor < TlsFloor::Required => {
@@ -131,17 +134,26 @@ impl Users {
             }
             (Key::Password, None) if policy.may_drop_password => policy.replace_password(None),
             (Key::Password, new) if new == policy.adopted.password => {}
-            (Key::Password, Some(new)) if !policy.is_revoked(&new) => {
+            (Key::Password, Some(new))
+                if !policy.is_revoked(&new) && (is_first || !self.may_be_revoked(&new, policy)) =>
+            {
                 // The first agreement records what was valid already, unless a backup had another.
-                if policy.is_agreed || policy.adopted.password.is_some() {
+                if !is_first {
                     self.end_passwords_before(&new, policy);
                 }
                 policy.replace_password(Some(new));
-                self.node_passwords = NodePasswords::default();
+                let are_revoked = self.node_passwords.are_revoked;
+                self.node_passwords = NodePasswords { are_revoked, ..NodePasswords::default() };
             }
             (Key::Tls | Key::Password, _) => return,
         }
         policy.clear_edits(key);
+    }
+
+    /// Returns whether level 14 may have revoked this password. It did not record which one it had,
+    /// so only those of `default` are known to be valid.
+    fn may_be_revoked(&self, password: &SaltedHash, policy: &AccessPolicy) -> bool {
+        self.node_passwords.are_revoked && self.place_of(password, policy.salt).is_none()
     }
 
     /// Removes the passwords that `default` got before this one, or all if it lacks this one.

@@ -44,9 +44,10 @@ impl Database<'_> {
     }
 }
 
-/// Says how many keys the cluster has. Returns `None` if the user lacks the permission to ask.
+/// Says how many keys the cluster has. Returns `None` if the user may not ask, or the node may lag.
 pub fn describe(cluster: &mut Cluster) -> Option<String> {
-    cluster.call(&["RAFT.LINK", "STATUS"]).ok()?; // makes the node catch up
+    // This makes the node catch up.
+    cluster.call(&["RAFT.LINK", "STATUS"]).ok().filter(|it| !matches!(it, Reply::Error(_)))?;
     let Reply::Bulk(info) = cluster.call(&["INFO", "keyspace"]).ok()? else { return None };
     let databases = Vec::from_iter(str::from_utf8(&info).ok()?.lines().filter_map(Database::parse));
     let all: usize = databases.iter().map(|it| it.keys).sum();

@@ -116,7 +116,7 @@ pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> any
     match health.link_problems().next() {
         Some(problem) => refuse(&text::plain(&problem)),
         None if status.troubles.iter().any(|it| it.kind == "access-settings") => {
-            refuse("the nodes admit different clients")
+            refuse("the other healthy voters that admit the cluster's clients are not a majority")
         }
         None => refuse("the other healthy voters are not a majority"),
     }

@@ -130,8 +130,8 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
 
         "certificate" => format!("Renew the file named in the message on node {node}."),
         "access-settings" => "Give all nodes the same value of the key named in the message, and \
-             restart those that you change. If all have it already, make it the cluster's: raft cli \
-             acl setuser default resetpass '>password', raft cli config set tls-floor, or change \
+             restart those that you change. If all have it already, and it is no revoked password, \
+             make it the cluster's: raft cli acl setuser default resetpass '>password', raft cli config set tls-floor, or change \
              client.protected on one voter and back"
             .into(),
         "open" => format!("Set the key named in the message on node {node}, and restart it."),
