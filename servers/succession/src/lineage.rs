@@ -95,6 +95,18 @@ impl Lineage {
             && old.clusters().any(|its| self.clusters().all(|own| own != its))
     }
 
+    /// Returns this lineage as it would be if a later version than 0.6.0 had resumed its cluster in the
+    /// place of `abandoned`. Its derived epoch would lose to one that was taken from a clock.
+    #[must_use]
+    pub fn resumed_after(&self, abandoned: &Lineage) -> Lineage {
+        let mut lineage = self.clone();
+        if self.successor().or(abandoned.successor()).is_none() {
+            lineage.mandate.epoch =
+                self.mandate.epoch.max(abandoned.mandate.epoch.saturating_add(1));
+        }
+        lineage
+    }
+
     /// Returns this lineage with the latest mandate of its service among the `others`.
     #[must_use]
     pub fn informed_by<'a>(&self, others: impl IntoIterator<Item = &'a Lineage>) -> Lineage {
