@@ -82,6 +82,13 @@ impl MemberRoles {
         &self.superseded - &self.inherited.iter().map(|it| it.old).collect()
     }
 
+    /// Takes over what the roles of the `source` of a successor have inherited, unless the successor
+    /// has replaced those clusters itself.
+    pub fn inherit_from(&mut self, source: &MemberRoles) {
+        let is_open = |it: &&Supersession| !self.superseded.contains(&it.old);
+        self.inherited = source.inherited.iter().filter(is_open).copied().collect();
+    }
+
     /// Returns whether `node` is a witness, a standby or an ordinary data node in the membership
     /// `members`.
     pub fn kind_of(&self, members: &Membership, node: NodeId) -> NodeKind {

@@ -9,6 +9,7 @@ use testbed::links::Cut;
 
 use super::{PATIENT, Proxy, Talk, codes};
 use crate::common::cluster::{Cluster, await_some, builder};
+use crate::common::http::get;
 use crate::common::raft;
 use crate::program::encryption::succeeds;
 
@@ -136,20 +137,24 @@ fn a_proxy_follows_a_restored_cluster_but_never_an_unrelated_one() {
     let mut first = Cluster::start_new(1, &[("RAFT_CLIENT_TIMEOUT", "4s")]);
     let mut second = Cluster::bootstrap(1, &PATIENT);
     let seeds = [first.address(1), second.address(1)];
-    let mut proxy = Proxy::start(&seeds);
-    let mut talk = proxy.connect();
-    assert_eq!(talk.ask("set home first"), "+OK");
+    // With a second name for the first cluster, that has most of the seeds.
+    let alias = seeds[0].replace("127.0.0.1", "localhost");
+    let [mut proxy, mut undecided] =
+        [&[&seeds[..], &[alias]].concat(), &seeds[..]].map(Proxy::start);
+    let [mut talk, mut misled] = [&proxy, &undecided].map(Proxy::connect);
+    assert_eq!([talk.ask("set home first"), misled.ask("get home")], ["+OK", "first"]);
     let directory = tempfile::tempdir().unwrap();
     let backup = directory.path().join("backup");
     succeeds(raft().arg("backup").arg(&backup).args(["--at", &seeds[0]]));
     second.start_all();
     let ready = format!("node_ready{{address=\"{}\"}}", seeds[1]);
     await_some("the other cluster", || (proxy.count(&ready) == 1).then_some(()));
-    let mut undecided = Proxy::launch(raft().args(["proxy", "--at", &seeds.join(",")]));
     undecided.process.log_where(|line| line.contains("unrelated clusters"));
+    assert_eq!(codes(&misled.ask("get home")), "-LOADING");
+    assert_eq!(get(undecided.http(), "/readyz").0, 503);
 
     first.kill(1);
-    assert_eq!(codes(&talk.ask("set home second")), "-LOADING");
+    assert_eq!(codes(&talk.ask("get home")), "-LOADING");
     first.start(1);
     proxy.await_ready();
     assert_eq!(talk.ask("get home;set home later"), "first; +OK");

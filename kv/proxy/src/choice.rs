@@ -16,6 +16,9 @@ const SEED_DELAY: Duration = Duration::from_secs(1);
 
 /// The error if no node can be used.
 pub const NO_NODE: &str = "the proxy reaches no node that has the data";
+/// The error if only nodes of another service answer, though not at every address.
+pub const OTHER_SERVICE: &str =
+    "the proxy reaches only an unrelated cluster; restart it to use that";
 /// The error if the proxy would have to guess which service is meant.
 pub const SEVERAL_SERVICES: &str = "the proxy's --at leads to unrelated clusters; correct it";
 
@@ -31,6 +34,8 @@ pub struct Candidate<'a> {
     /// Whether the operator has given its address, or it has been seen in the proxy's cluster. Any
     /// other address may mean another host here than it does to the members.
     pub is_trusted: bool,
+    /// Whether its address is a seed at which the proxy has never seen its own service.
+    pub is_stranger: bool,
 }
 
 /// What a proxy knows of itself.
@@ -42,6 +47,8 @@ pub struct Situation<'a> {
     pub age: Duration,
     /// Whether each seed has answered or failed.
     pub has_tried_seeds: bool,
+    /// The number of seeds at which it has ever seen its own service.
+    pub own_seeds: usize,
     /// Whether there is a pulse from every trusted address.
     pub hears_all: bool,
     /// Whether it has any client.
@@ -79,12 +86,18 @@ pub fn choose(candidates: &[Candidate], situation: Situation) -> Result<usize, &
         let is_due = |it: &Candidate| it.pulse.is_leader || situation.age >= LEADER_DELAY;
         return best(&|it| has_waited && is_due(it) && !is_replaced(it)).ok_or(NO_NODE);
     };
+    // The cluster that was meant may have been down when the proxy started.
+    let is_rival = |it: &&Candidate| it.is_stranger && !it.pulse.lineage().is_of_same_service(own);
+    if candidates.iter().filter(is_rival).count() >= situation.own_seeds.max(1) {
+        return Err(SEVERAL_SERVICES);
+    }
     if let Some(successor) = best(&|it| succeeds(it.pulse, own)) {
         return Ok(successor);
     }
     let is_member = |it: &Candidate| it.pulse.cluster == own.cluster.0;
     let Some(current) = best(&|it| it.is_current && is_member(it) && situation.has_clients) else {
-        return best(&is_member).ok_or(NO_NODE);
+        let is_replaced = trusted().any(|it| !it.lineage().is_of_same_service(own));
+        return best(&is_member).ok_or(if is_replaced { OTHER_SERVICE } else { NO_NODE });
     };
     let is_better = |it: &Candidate| {
         let current = &candidates[current];

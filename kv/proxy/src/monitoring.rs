@@ -57,6 +57,7 @@ impl Monitored for Monitor {
 
     fn why_not_ready(&self) -> Option<String> {
         let is_ready = self.nodes.summaries().iter().any(|it| it.is_current && it.is_ready);
-        (!is_ready).then(|| "the proxy reaches no node that is ready".to_owned())
+        let is_routed = self.shared.route.borrow().target.is_ok();
+        (!is_ready || !is_routed).then(|| "the proxy reaches no node that is ready".to_owned())
     }
 }

@@ -40,6 +40,8 @@ struct Node {
     id: Option<u64>,
     is_seed: bool,
     is_trusted: bool,
+    /// Whether it has ever been in the proxy's service.
+    was_own: bool,
     /// Number of the connections on which it has sent pulses. With each, it may be a new process.
     sessions: u64,
     /// The failure that was logged last.
@@ -101,6 +103,7 @@ impl Nodes {
             id: None,
             is_seed,
             is_trusted: is_seed,
+            was_own: false,
             sessions: 0,
             logged: String::new(),
             task: spawn_local(Rc::clone(self).follow(address)).abort_handle(),
@@ -221,12 +224,18 @@ impl Nodes {
     }
 
     fn update_route(&self, state: &mut State, now: Instant) {
+        for node in state.nodes.values_mut().filter(|node| !node.was_own) {
+            let known = node.pulse().zip(state.cluster.as_ref());
+            node.was_own =
+                known.is_some_and(|(pulse, own)| pulse.lineage().is_of_same_service(own));
+        }
         let alive = state.nodes.iter().filter_map(|(address, node)| {
             let (pulse, target) = node.state.as_ref().ok()?;
             let (is_current, is_trusted) = (state.is_current(address), node.is_trusted);
-            let unchanged_for = now - node.changed_at;
+            let (unchanged_for, is_stranger) =
+                (now - node.changed_at, node.is_seed && !node.was_own);
             Some((
-                Candidate { pulse, unchanged_for, is_current, is_trusted },
+                Candidate { pulse, unchanged_for, is_current, is_trusted, is_stranger },
                 (target, node.sessions),
             ))
         });
@@ -236,6 +245,7 @@ impl Nodes {
             cluster: state.cluster.as_ref(),
             age: now - state.started_at,
             has_tried_seeds: state.has_tried_seeds(),
+            own_seeds: state.nodes.values().filter(|it| it.is_seed && it.was_own).count(),
             hears_all: state.nodes.values().all(|it| !it.is_trusted || it.state.is_ok()),
             has_clients,
         };
@@ -266,7 +276,7 @@ impl Nodes {
                 state.current = current;
             }
             Err(why) => {
-                if why == choice::SEVERAL_SERVICES
+                if why != choice::NO_NODE
                     && route.target.as_ref().err().is_none_or(|it| **it != *why)
                 {
                     let describe = |(it, (target, _)): (&Candidate, &(&Target, _))| {
@@ -274,6 +284,8 @@ impl Nodes {
                     };
                     let all = Vec::from_iter(candidates.iter().zip(&targets).map(describe));
                     log::error!("{why}: {}", all.join(", "));
+                    // The connections leave their node, and wait.
+                    route.generation += u64::from(state.current.take().is_some());
                 }
                 let mut failures =
                     state.nodes.values().filter_map(|node| node.state.as_ref().err());

@@ -162,10 +162,14 @@ fn restored_roles(meta: &SnapshotMeta, identity: &Identity) -> MemberRoles {
 fn create_with_state(
     disk: &mut impl Disk,
     identity: &Identity,
-    (members, roles): (Membership, MemberRoles),
+    (members, mut roles): (Membership, MemberRoles),
     meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
 ) -> Result<(), OpenError> {
+    // A copy has no mandate, and stops nobody.
+    if roles.mandate.epoch > 0 {
+        roles.inherit_from(&meta.roles);
+    }
     let mut meta = meta_with_members(meta, members, roles);
     meta.position.term = restored_term(meta.position.term);
     meta.position.index = restored_index(meta.position.index, identity.cluster);

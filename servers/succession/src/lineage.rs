@@ -66,23 +66,21 @@ impl Lineage {
 
     /// Returns the mandate that a node with this lineage keeps after it has heard from another.
     pub fn after_hearing(&self, other: &Lineage) -> Mandate {
-        if other.has_inherited(self) || other.has_passed(self) {
-            let next = self.mandate.epoch.saturating_add(1).max(FIRST_DERIVED_EPOCH);
+        if other.has_passed(self) {
+            let next = self.mandate.epoch.saturating_add(1);
             return Mandate { epoch: other.mandate.epoch.max(next), ..other.mandate };
         }
         let is_later =
             other.mandate.epoch > 0 && other.mandate > self.mandate && !self.has_passed(other);
-        if is_later && self.is_of_same_service(other) { other.mandate } else { self.mandate }
-    }
-
-    /// Returns whether this cluster was restored from one that has replaced `old`, which neither
-    /// knows that nor has been chosen again.
-    fn has_inherited(&self, old: &Lineage) -> bool {
-        let holds =
-            |it: &Supersession| it.old == old.cluster && !old.predecessors.contains(&it.successor);
-        self.inherited.iter().any(holds)
-            && old.mandate.epoch < LAST_DERIVED_EPOCH
-            && old.successor().or(self.successor()).is_none()
+        if is_later && self.is_of_same_service(other) {
+            return other.mandate;
+        }
+        // The other cluster may be a copy, whose own mandate this node must not pass on.
+        let is_news = |it: &&Supersession| {
+            it.old == self.cluster && !self.predecessors.contains(&it.successor)
+        };
+        let presumed = other.inherited.iter().filter(is_news);
+        presumed.map(|it| self.presumed_mandate_of(it.successor)).fold(self.mandate, Mandate::max)
     }
 
     /// Returns whether this cluster has replaced the one that `old` has chosen, although its derived

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use messages::ClusterId;
-use proxy::choice::{Candidate, NO_NODE, SEVERAL_SERVICES, Situation, choose};
+use proxy::choice::{Candidate, NO_NODE, OTHER_SERVICE, SEVERAL_SERVICES, Situation, choose};
 use proxy::relay::{Cause, Lane, MAX_ERROR_BYTES, Relay};
 use redis_server::proxy_protocol::{self, End, HEADER_BYTES, Header, Kind, Pulse, Setup};
 use servers::group::api::{NodeRefusal, Outcome};
@@ -170,6 +170,7 @@ fn the_proxy_prefers_the_leader_and_moves_only_for_a_reason() {
         cluster: Some(&own),
         age: Duration::ZERO,
         has_tried_seeds: true,
+        own_seeds: 2,
         hears_all: false,
         has_clients: true,
     };
@@ -190,9 +191,11 @@ fn the_proxy_prefers_the_leader_and_moves_only_for_a_reason() {
         ("crs rs -", serving, Ok(0)),
         ("crs rs r", serving, Ok(2)),
         ("rw -", serving, Ok(1)),
-        ("rw rlo", serving, Err(NO_NODE)),
+        ("rw", serving, Err(NO_NODE)),
+        ("crl rlox", serving, Ok(0)),
+        ("crl rlox rox", serving, Err(SEVERAL_SERVICES)),
         ("c rlo", later(complete), Ok(0)),
-        ("rlo", later(serving), Err(NO_NODE)),
+        ("rlo", later(serving), Err(OTHER_SERVICE)),
         ("ro rlo", complete, Ok(1)),
         ("crl rn", serving, Ok(1)),
         ("crl n", serving, Ok(0)),
@@ -225,6 +228,7 @@ fn the_proxy_prefers_the_leader_and_moves_only_for_a_reason() {
             unchanged_for: Duration::from_millis(if node.contains('j') { 100 } else { 300 }),
             is_current: node.contains('c'),
             is_trusted: !node.contains('u'),
+            is_stranger: node.contains('x'),
         });
         assert_eq!(choose(&Vec::from_iter(candidates), situation), chosen, "{nodes}");
     }

@@ -211,10 +211,15 @@ fn no_setting_revives_a_revoked_password() {
 }
 
 #[test]
-fn the_users_of_a_source_without_a_password_do_not_revive_that_of_the_nodes() {
-    let running = after("all=A, resetpass >B");
-    for (source, expected) in [(">C", "C"), ("all=A, >C", "AC")] {
-        let mut store = after(source);
+fn a_restore_into_a_cluster_revives_only_a_password_that_was_valid_in_the_source() {
+    for (running, source, expected) in [
+        ("all=A, resetpass >B", ">C", "C"),
+        ("all=A, resetpass >B", "all=A, >C", "AC"),
+        ("all=A", "all=A, resetpass >C", "C"),
+        ("all=A", ">C revoke-node-passwords", "C"),
+        ("all=A, resetpass >B, 1=B", "all=A, resetpass >B", "B"),
+    ] {
+        let (running, mut store) = (after(running), after(source));
         let mut users = export::users(&store).clone();
         assert!(users.keep_policy(export::users(&running).policy().unwrap()));
         store.replace_users(users);

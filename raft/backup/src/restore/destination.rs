@@ -104,7 +104,8 @@ pub(super) fn meta_for_node(content: &Content, staged: &Staged) -> SnapshotMeta 
     let roles = Arc::make_mut(&mut meta.roles);
     let mark = if staged.supersedes { Staged::SUPERSEDING } else { ClusterId::default() };
     roles.mandate = staged.claim.mandate(mark);
-    (roles.superseded, roles.inherited) = (staged.claim.predecessors.clone(), Default::default());
+    roles.superseded.clone_from(&staged.claim.predecessors);
+    roles.inherit_from(&content.meta.roles);
     meta
 }
 

@@ -137,7 +137,7 @@ impl Context {
             match round.answer(address) {
                 Some(HostAnswer::Report(its))
                     if !its.lineage.is_of_same_service(&own.lineage)
-                        && !own.lineage.replaces(&its.lineage) => {}
+                        && its.lineage.after_hearing(&own.lineage) == its.lineage.mandate => {}
                 Some(HostAnswer::Empty(_)) => {}
                 Some(HostAnswer::Report(its)) if its.lineage.successor().is_none() => {
                     old_hosts.extend(addresses(its).into_iter().chain([address.clone()]));

@@ -65,7 +65,8 @@ impl AccessControl {
         let is_valid = self.password.is_some_and(|own| self.verify(DEFAULT_NAME, &own).is_some());
         if is_on && !is_valid && self.password.is_some_and(|own| users.is_revoked(&own)) {
             return Some(
-                "ACL SETUSER has revoked this node's client.password. Replace it, or add it again"
+                "ACL SETUSER has revoked this node's client.password, or another one before the \
+                 upgrade to 0.7.0. Set one that `default` has, or add this one to that user"
                     .to_owned(),
             );
         }

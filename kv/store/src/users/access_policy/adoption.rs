@@ -74,25 +74,34 @@ impl Users {
         }
     }
 
-    /// Gives the users of a backup the policy of the cluster that they are restored into, and returns
-    /// true. Returns false instead if that would forget a revocation, or drop the password.
+    /// Gives the users of a backup the policy of the cluster that they are restored into, with their
+    /// own revocations, and returns true. Returns false instead if it cannot hold those, because the
+    /// salts differ, or if it lacks their password.
     #[must_use]
     pub fn keep_policy(&mut self, running: &AccessPolicy) -> bool {
         let own = self.policy.clone().unwrap_or_default();
-        // The two policies may have different salts, so their passwords cannot be compared.
-        let has_revoked = own.revocations() > 0 || self.node_passwords.are_revoked;
-        if has_revoked || (own.adopted.password.is_some() && running.adopted.password.is_none()) {
+        if (own.revocations() > 0 && own.salt != running.salt)
+            || (own.adopted.password.is_some() && running.adopted.password.is_none())
+        {
             return false;
         }
+        let mut policy =
+            AccessPolicy { changes: own.changes, may_drop_password: false, ..running.clone() };
         // The passwords that have replaced a revoked one go with the running cluster's users, so that
         // one returns if the source has had a password of the nodes.
         let has_password = own.adopted.password.is_some() || self.node_passwords.are_in_use();
-        self.set_policy(AccessPolicy {
-            changes: own.changes,
-            is_password_revoked: running.is_password_revoked && !has_password,
-            may_drop_password: false,
-            ..running.clone()
+        policy.is_password_revoked = running.adopted.password.is_some_and(|password| {
+            own.is_revoked(&password)
+                || self.may_be_revoked(&password, running)
+                || (running.is_password_revoked && !has_password)
         });
+        let known = own.former.iter().map(|it| it.0).chain(own.adopted.password);
+        for revoked in
+            known.filter(|it| own.is_revoked(it) && Some(*it) != running.adopted.password)
+        {
+            policy.retire(revoked, true);
+        }
+        self.set_policy(policy);
         true
     }
 

@@ -82,10 +82,12 @@ fn the_takeovers_of_version_0_6_keep_their_order() {
         (TakeoverState::default(), chosen(ClusterId(4), ClusterId(1), CLOCK)),
     ];
     // A restore of cluster 2, in place or as a copy, stops only what that had replaced for good.
-    let (_, restored) = old_node(5, &[], &[(1, 2)], json!({}));
+    let (_, restored) = old_node(5, &[6, 7], &[(1, 2)], json!({}));
+    let told = history[0].1.informed_by([&restored]);
+    assert_eq!(history[1].1.after_hearing(&told).cluster, ClusterId(2));
     for (place, (state, own)) in history.iter().enumerate() {
         let next = state.after_hearing(own, [&restored]);
-        assert_eq!(next.successor_of(own.cluster), (place == 0).then_some(ClusterId(5)));
+        assert_eq!(next.successor_of(own.cluster), (place == 0).then_some(ClusterId(2)));
         assert_eq!(restored.after_hearing(own), restored.mandate);
         for (other_place, (_, other)) in history.iter().enumerate() {
             let stops = state.after_hearing(own, [other]).successor_of(own.cluster).is_some();
