@@ -153,6 +153,10 @@ fn a_proxy_follows_a_restored_cluster_but_never_an_unrelated_one() {
     assert_eq!(codes(&misled.ask("get home")), "-LOADING");
     assert_eq!(get(undecided.http(), "/readyz").0, 503);
 
+    second.kill(1);
+    assert_eq!(codes(&misled.ask("get home")), "-LOADING");
+    second.start(1);
+
     first.kill(1);
     assert_eq!(codes(&talk.ask("get home")), "-LOADING");
     first.start(1);

@@ -20,7 +20,8 @@ pub const NO_NODE: &str = "the proxy reaches no node that has the data";
 pub const OTHER_SERVICE: &str =
     "the proxy reaches only an unrelated cluster; restart it to use that";
 /// The error if the proxy would have to guess which service is meant.
-pub const SEVERAL_SERVICES: &str = "the proxy's --at leads to unrelated clusters; correct it";
+pub const SEVERAL_SERVICES: &str =
+    "the proxy's --at leads to unrelated clusters; correct it, and restart the proxy";
 
 /// A node that sends pulses.
 #[derive(Clone, Copy, Debug)]

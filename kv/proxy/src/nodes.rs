@@ -250,6 +250,10 @@ impl Nodes {
             has_clients,
         };
         let mut route = self.shared.route.borrow().clone();
+        // This lasts, or the wrong cluster would be chosen whenever the right one is briefly silent.
+        if route.target.as_ref().is_err_and(|why| **why == *choice::SEVERAL_SERVICES) {
+            return;
+        }
         match choice::choose(&candidates, situation) {
             Ok(chosen) => {
                 let (pulse, (target, session)) = (candidates[chosen].pulse, targets[chosen]);

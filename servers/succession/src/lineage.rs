@@ -93,6 +93,13 @@ impl Lineage {
             && old.clusters().any(|its| self.clusters().all(|own| own != its))
     }
 
+    /// Returns whether version 0.6.0 has resumed this cluster, and no choice is known since.
+    pub(crate) fn is_resumed_without_mandate(&self) -> bool {
+        (FIRST_DERIVED_EPOCH..LAST_DERIVED_EPOCH).contains(&self.mandate.epoch)
+            && self.mandate.epoch % (2 * DERIVED_EPOCH_STEP) == DERIVED_EPOCH_STEP
+            && self.successor().is_none()
+    }
+
     /// Returns this lineage as it would be if a later version than 0.6.0 had resumed its cluster in the
     /// place of `abandoned`. Its derived epoch would lose to one that was taken from a clock.
     #[must_use]

@@ -211,7 +211,7 @@ fn no_setting_revives_a_revoked_password() {
 }
 
 #[test]
-fn a_restore_into_a_cluster_revives_only_a_password_that_was_valid_in_the_source() {
+fn a_restore_into_a_cluster_revives_no_password_if_the_source_has_revoked_it_or_has_none() {
     for (running, source, expected) in [
         ("all=A, resetpass >B", ">C", "C"),
         ("all=A, resetpass >B", "all=A, >C", "AC"),
