@@ -130,7 +130,8 @@ fn a_follower_that_was_away_gets_what_it_missed() {
 fn a_log_that_went_its_own_way_is_replaced_from_where_it_did() {
     let patient = [("RAFT_ELECTION", "2s")];
     let mut cluster = Cluster::start_new(3, &patient);
-    assert_eq!(cluster.ask(1, &["SET", "key", "common"]), ok());
+    // From a single slow sample, admission would expect too much work to log the ten writes below.
+    (0..30).for_each(|_| assert_eq!(cluster.ask(1, &["SET", "key", "common"]), ok()));
     let last = cluster.caught_up();
     let (old, term) = cluster.leader_after(0);
     let followers = cluster.others(old);
