@@ -31,7 +31,7 @@ use structopt::clap::AppSettings;
                   chaos --profile partitions --workloads history --times 4"
 )]
 struct Options {
-    /// Defaults for the other options: random, soak, mixed, counts, failover or partitions
+    /// Defaults for the other options: random, proxy, soak, mixed, counts, failover or partitions
     #[structopt(long, value_name = "NAME", default_value = "random", parse(try_from_str = Profile::named))]
     profile: Profile,
     /// Workloads, which run at the same time

@@ -49,6 +49,8 @@ const DATA: &str = "RAFT_DATA";
 
 /// The id and the data directory of each node's latest process.
 pub type Processes = Arc<Mutex<BTreeMap<usize, (u32, PathBuf)>>>;
+/// The number of `raft proxy` among the [`Processes`].
+pub const PROXY: usize = 0;
 
 /// A cluster and the faults that its nodes have.
 #[derive(Debug)]

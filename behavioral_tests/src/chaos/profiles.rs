@@ -34,7 +34,7 @@ pub struct Profile {
     pub nodes: u16,
     /// Whether the last node is a witness.
     pub has_witness: bool,
-    /// Whether the clients of the history go through `raft proxy`.
+    /// Whether the history, the cache, the stream and the jobs go through `raft proxy`.
     pub has_proxy: bool,
     /// Settings of all nodes. Workloads add those that they need.
     pub settings: &'static [(&'static str, &'static str)],
@@ -171,6 +171,7 @@ fn soak() -> Profile {
     let workloads = [Growth, Counters, Cache, Streams, Jobs, Audit, Backups];
     Profile {
         nodes: 5,
+        has_proxy: true,
         // The limits are small, so that a light load reaches each of them within minutes.
         settings: &[
             ("RAFT_CLUSTER_SECRET", "5f0c9e1b7a3d48c2b6e49d07f1a8c35e"),

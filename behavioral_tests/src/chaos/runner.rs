@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::net::TcpStream;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
@@ -16,8 +18,9 @@ use linearizability::kv;
 use testbed::Builder;
 use testbed::faults::FaultTarget;
 use testbed::history::{CommandOutcome, Connection, History};
+use testbed::ports::Ports;
 
-use super::cluster::{Ends, FaultyCluster};
+use super::cluster::{Ends, FaultyCluster, PROXY};
 use super::faults::{Fault, Injector, Round};
 use super::profiles::{Length, Profile};
 use super::threads::Threads;
@@ -108,6 +111,8 @@ pub(super) struct Run<'a> {
     pub history: Arc<History>,
     /// Processes other than nodes, none of which may exit.
     pub children: Vec<(&'static str, Child)>,
+    /// The port of `raft proxy`, if the run has one.
+    pub proxy: Option<Ports>,
     pub logs: Vec<PathBuf>,
     pub report: Report,
 }
@@ -143,6 +148,7 @@ impl Run<'_> {
             timeline: Arc::new(Mutex::new(Timeline::new())),
             history,
             children: Vec::new(),
+            proxy: None,
             logs: cluster.logs(),
             report: Report::default(),
             cluster,
@@ -155,6 +161,10 @@ impl Run<'_> {
         injector: &mut Injector,
     ) -> Result<()> {
         self.await_service()?;
+        // The proxy uses no nodes of 0.6.0.
+        if self.plan.profile.has_proxy && !self.plan.upgrades {
+            self.start_proxy()?;
+        }
         for kind in &self.plan.profile.workloads {
             workloads.extend(kind.start(self)?);
         }
@@ -166,6 +176,26 @@ impl Run<'_> {
         self.report.faults = injector.counts();
         rounds?;
         self.finish(workloads)
+    }
+
+    fn start_proxy(&mut self) -> Result<()> {
+        let address = self.proxy.insert(Ports::claim(1).context("no port is free")?).address(0);
+        let (nodes, directory) =
+            (self.operator.addresses.join(","), self.plan.data().join("proxy"));
+        fs::create_dir(&directory)?;
+        let mut proxy = Command::new(&self.plan.program);
+        proxy.args(["proxy", "--listen", &address.to_string(), "--at", &nodes]);
+        let pid = self.spawn("proxy", proxy.current_dir(&directory).process_group(0))?.id();
+        locked(&self.cluster.processes).insert(PROXY, (pid, directory));
+        let is_closed =
+            |_: &Threads| TcpStream::connect(address).is_err().then(|| "the proxy".into());
+        self.wait_for(is_closed, "does not listen")
+    }
+
+    /// Returns where applications connect: to the proxy, or else to the nodes.
+    pub fn application_addresses(&self) -> Vec<String> {
+        let of_proxy = self.proxy.as_ref().map(|port| vec![port.address(0).to_string()]);
+        of_proxy.unwrap_or_else(|| self.operator.addresses.clone())
     }
 
     fn upgrade(&mut self, workloads: &mut [Box<dyn Workload>]) -> Result<()> {

@@ -90,7 +90,7 @@ impl Kind {
     pub(super) fn start(self, run: &mut Run) -> Result<Option<Box<dyn Workload>>> {
         Ok(Some(match self {
             Kind::Growth => Box::new(growth::start(run)),
-            Kind::History => Box::new(history::start(run)?),
+            Kind::History => Box::new(history::start(run)),
             Kind::Availability => Box::new(availability::Check::default()),
             Kind::Counts => Box::new(counts::start(run, false)),
             Kind::Sessions => Box::new(counts::start(run, true)),
@@ -102,7 +102,8 @@ impl Kind {
             Kind::Backups => Box::new(backups::start(run)),
             Kind::Cache | Kind::Streams => {
                 let start = if self == Kind::Cache { cache::start } else { streams::start };
-                return start(&mut run.threads, &run.operator.addresses).map(|()| None);
+                let addresses = run.application_addresses();
+                return start(&mut run.threads, &addresses).map(|()| None);
             }
         }))
     }

@@ -3,15 +3,14 @@
 
 mod record;
 
+use std::thread;
 use std::time::Duration;
-use std::{process, thread};
 
 use anyhow::{Context, Result, ensure};
 use linearizability::Linearizability;
 use linearizability::kv::Command;
 use testbed::history::Connection;
 use testbed::load::{self, Keys, Load, Mix};
-use testbed::ports::Ports;
 
 use super::{Run, Workload};
 use crate::chaos::runner::REPLY_TIMEOUT;
@@ -31,19 +30,9 @@ const READ_AT_ONCE: usize = 50;
 pub(super) struct Recorder {
     load: Option<Load>,
     stopped: Option<load::Report>,
-    _proxy_port: Option<Ports>,
 }
 
-pub(super) fn start(run: &mut Run) -> Result<Recorder> {
-    let (mut addresses, mut proxy_port) = (run.cluster.addresses(), None);
-    if run.plan.profile.has_proxy {
-        let address =
-            proxy_port.insert(Ports::claim(1).context("no port is free")?).address(0).to_string();
-        let mut proxy = process::Command::new(&run.plan.program);
-        proxy.args(["proxy", "--listen", &address, "--at", &addresses.join(",")]);
-        run.spawn("proxy", &mut proxy)?;
-        addresses = vec![address];
-    }
+pub(super) fn start(run: &Run) -> Recorder {
     let plan = load::Plan {
         clients: CLIENTS,
         pipeline: 3,
@@ -54,8 +43,8 @@ pub(super) fn start(run: &mut Run) -> Result<Recorder> {
         seed: run.plan.seed,
         ..load::Plan::new(Mix::Everything, "", 1)
     };
-    let load = Some(Load::start(&run.history, addresses, plan));
-    Ok(Recorder { load, stopped: None, _proxy_port: proxy_port })
+    let load = Some(Load::start(&run.history, run.application_addresses(), plan));
+    Recorder { load, stopped: None }
 }
 
 impl Workload for Recorder {

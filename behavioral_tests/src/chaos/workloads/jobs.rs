@@ -1,5 +1,5 @@
-//! A producer and a worker of BullMQ, which find the leader through Sentinel. Every accepted job must
-//! be done. It may be done twice, since BullMQ repeats a request whose reply was lost.
+//! A producer and a worker of BullMQ, which use the proxy, or else find the leader through Sentinel.
+//! Every accepted job must be done. It may be done twice, since its worker's lock can expire.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -41,12 +41,13 @@ impl Workload for Jobs {
 
 pub fn start(run: &mut Run) -> Result<Jobs> {
     let (modules, password) = (install()?, run.plan.profile.password);
-    let mut sentinels = Vec::new();
-    for address in &run.operator.addresses {
+    let offset = if run.proxy.is_some() { 0 } else { SENTINEL_PORT_OFFSET };
+    let mut addresses = Vec::new();
+    for address in run.application_addresses() {
         let address: SocketAddr = address.parse()?;
-        sentinels.push(format!("{}:{}", address.ip(), address.port() + SENTINEL_PORT_OFFSET));
+        addresses.push(format!("{}:{}", address.ip(), address.port() + offset));
     }
-    let (sentinels, ledger) = (sentinels.join(","), run.threads.ledger("jobs"));
+    let (addresses, ledger) = (addresses.join(","), run.threads.ledger("jobs"));
     let mut bull = |name, arguments: &[&str]| {
         let mut node = Command::new("node");
         node.arg(format!("{PROGRAMS}/bull.cjs")).args(arguments).process_group(0);
@@ -57,8 +58,8 @@ pub fn start(run: &mut Run) -> Result<Jobs> {
         let lines = BufReader::new(output).lines().map_while(Result::ok);
         anyhow::Ok(lines.filter(|line| line.starts_with("job.")))
     };
-    let accepted = bull("producer", &["produce", &sentinels, "job", "Infinity", JOBS_PER_SECOND])?;
-    let mut done = bull("worker", &["work", &sentinels, "1"])?;
+    let accepted = bull("producer", &["produce", &addresses, "job", "Infinity", JOBS_PER_SECOND])?;
+    let mut done = bull("worker", &["work", &addresses, "1"])?;
     let of_producer = Arc::clone(&ledger);
     run.threads.spawn("producer", move |_| {
         accepted.for_each(|job| locked(&of_producer).acknowledge(&job));

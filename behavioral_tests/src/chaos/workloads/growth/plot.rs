@@ -42,7 +42,7 @@ fn draw_panels(root: &Area, timeline: &Timeline) -> Result<()> {
         let curves = Vec::from_iter(timeline.series(place).map(|(node, points)| -> Curve {
             let lives = points.chunk_by(|one, next| one.incarnation == next.incarnation);
             let lines = lives.map(|life| life.iter().map(|it| (it.seconds, it.value)).collect());
-            (format!("node {node}"), lines.collect())
+            (node, lines.collect())
         }));
         draw_curves(&areas[place], resource.name, samples, 0.0..top(&curves), &curves)?;
     }

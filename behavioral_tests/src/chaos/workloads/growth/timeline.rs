@@ -12,7 +12,7 @@ use console::units;
 
 use super::trend::{self, GrowthVerdict, MIN_LENGTH, Point};
 use super::{RETENTION, plot};
-use crate::chaos::cluster::Processes;
+use crate::chaos::cluster::{PROXY, Processes};
 use crate::chaos::locked;
 use crate::chaos::small_disk::is_retained;
 use crate::chaos::threads::Threads;
@@ -148,16 +148,19 @@ impl Timeline {
         }
     }
 
-    /// Returns each node with its use of one of the [`RESOURCES`].
-    pub fn series(&self, resource: usize) -> impl Iterator<Item = (usize, Vec<Point>)> {
-        let nodes = self.samples.iter().flat_map(|sample| sample.nodes.keys().copied()).max();
-        (1..=nodes.unwrap_or(0)).map(move |node| {
+    /// Returns the name of each node and of the proxy, with its use of one of the [`RESOURCES`].
+    pub fn series(&self, resource: usize) -> impl Iterator<Item = (String, Vec<Point>)> {
+        let nodes = self.samples.iter().flat_map(|sample| sample.nodes.keys().copied());
+        BTreeSet::from_iter(nodes).into_iter().map(move |node| {
             let points = self.samples.iter().filter_map(|sample| {
                 let (pid, values) = sample.nodes.get(&node)?;
                 let incarnation = if RESOURCES[resource].outlives_process { 0 } else { *pid };
                 Some(Point { seconds: sample.seconds, value: values[resource], incarnation })
             });
-            (node, points.collect())
+            (
+                if node == PROXY { "the proxy".into() } else { format!("node {node}") },
+                points.collect(),
+            )
         })
     }
 
@@ -170,10 +173,10 @@ impl Timeline {
             for (node, points) in self.series(resource) {
                 match trend::judge(&points, noise) {
                     GrowthVerdict::TooShort => {}
-                    GrowthVerdict::Bounded => findings.push(format!("none at node {node}")),
+                    GrowthVerdict::Bounded => findings.push(format!("none at {node}")),
                     GrowthVerdict::Grows(levels) => {
-                        findings.push(format!("STEADY at node {node} {levels:.1?}"));
-                        growing.push(format!("{name} at node {node}"));
+                        findings.push(format!("STEADY at {node} {levels:.1?}"));
+                        growing.push(format!("{name} at {node}"));
                     }
                 }
             }
