@@ -61,51 +61,74 @@ pub struct Situation<'a> {
 /// # Errors
 /// Why none can be used.
 pub fn choose(candidates: &[Candidate], situation: Situation) -> Result<usize, &'static str> {
-    let trusted = || candidates.iter().filter(|it| it.is_trusted).map(|it| it.pulse);
-    let best = |is_eligible: &dyn Fn(&Candidate) -> bool| {
-        let all = candidates.iter().enumerate().rev();
-        let eligible =
-            all.filter(|(_, it)| it.pulse.holds_data && it.is_trusted && is_eligible(it));
-        let rank = |&Candidate { pulse, is_current, .. }: &Candidate| {
-            (pulse.is_ready, pulse.has_room, pulse.is_voter, pulse.is_leader, is_current)
-        };
-        eligible.max_by_key(|(_, it)| rank(it)).map(|(index, _)| index)
-    };
     // A copy may run on a former member's host, so an unrelated cluster must have taken all of them.
-    let is_left = |own: &&Lineage| {
-        !situation.hears_all || trusted().any(|it| it.lineage().is_of_same_service(own))
+    let may_still_exist = |own: &&Lineage| {
+        !situation.hears_all || trusted(candidates).any(|it| it.lineage().is_of_same_service(own))
     };
-    let Some(own) = situation.cluster.filter(is_left) else {
-        let is_apart = |one: &Pulse| {
-            trusted().any(|other| !one.lineage().is_of_same_service(&other.lineage()))
-        };
-        if trusted().any(is_apart) {
-            return Err(SEVERAL_SERVICES);
-        }
-        let has_waited = situation.has_tried_seeds || situation.age >= SEED_DELAY;
-        let is_replaced = |it: &Candidate| trusted().any(|by| succeeds(by, &it.pulse.lineage()));
-        let is_due = |it: &Candidate| it.pulse.is_leader || situation.age >= LEADER_DELAY;
-        return best(&|it| has_waited && is_due(it) && !is_replaced(it)).ok_or(NO_NODE);
+    match situation.cluster.filter(may_still_exist) {
+        Some(own) => choose_in_service(candidates, situation, own),
+        None => choose_first(candidates, situation),
+    }
+}
+
+/// Chooses for a proxy that belongs to no service.
+fn choose_first(candidates: &[Candidate], situation: Situation) -> Result<usize, &'static str> {
+    let has_unrelated = |one: &Pulse| {
+        trusted(candidates).any(|other| !one.lineage().is_of_same_service(&other.lineage()))
     };
-    // The cluster that was meant may have been down when the proxy started.
-    let is_rival = |it: &&Candidate| it.is_stranger && !it.pulse.lineage().is_of_same_service(own);
-    if candidates.iter().filter(is_rival).count() >= situation.own_seeds.max(1) {
+    if trusted(candidates).any(has_unrelated) {
         return Err(SEVERAL_SERVICES);
     }
-    if let Some(successor) = best(&|it| succeeds(it.pulse, own)) {
+    let has_waited = situation.has_tried_seeds || situation.age >= SEED_DELAY;
+    let is_replaced =
+        |it: &Candidate| trusted(candidates).any(|by| succeeds(by, &it.pulse.lineage()));
+    let is_due = |it: &Candidate| it.pulse.is_leader || situation.age >= LEADER_DELAY;
+    best(candidates, |it| has_waited && is_due(it) && !is_replaced(it)).ok_or(NO_NODE)
+}
+
+/// Chooses for a proxy that has last used the cluster `own`.
+fn choose_in_service(
+    candidates: &[Candidate],
+    situation: Situation,
+    own: &Lineage,
+) -> Result<usize, &'static str> {
+    let is_unrelated = |pulse: &Pulse| !pulse.lineage().is_of_same_service(own);
+    // The cluster that was meant may have been down when the proxy started.
+    let rivals = candidates.iter().filter(|it| it.is_stranger && is_unrelated(it.pulse));
+    if rivals.count() >= situation.own_seeds.max(1) {
+        return Err(SEVERAL_SERVICES);
+    }
+    if let Some(successor) = best(candidates, |it| succeeds(it.pulse, own)) {
         return Ok(successor);
     }
     let is_member = |it: &Candidate| it.pulse.cluster == own.cluster.0;
-    let Some(current) = best(&|it| it.is_current && is_member(it) && situation.has_clients) else {
-        let is_replaced = trusted().any(|it| !it.lineage().is_of_same_service(own));
-        return best(&is_member).ok_or(if is_replaced { OTHER_SERVICE } else { NO_NODE });
+    let Some(current) =
+        best(candidates, |it| it.is_current && is_member(it) && situation.has_clients)
+    else {
+        let error = if trusted(candidates).any(is_unrelated) { OTHER_SERVICE } else { NO_NODE };
+        return best(candidates, is_member).ok_or(error);
     };
     let is_better = |it: &Candidate| {
         let current = &candidates[current];
         // A standby may be far away, and serves only while no voter does.
         has_long_been(current, false) || (it.pulse.is_voter && !current.pulse.is_voter)
     };
-    Ok(best(&|it| is_member(it) && has_long_been(it, true) && is_better(it)).unwrap_or(current))
+    Ok(best(candidates, |it| is_member(it) && has_long_been(it, true) && is_better(it))
+        .unwrap_or(current))
+}
+
+fn trusted<'a>(candidates: &[Candidate<'a>]) -> impl Iterator<Item = &'a Pulse> {
+    candidates.iter().filter(|it| it.is_trusted).map(|it| it.pulse)
+}
+
+/// Returns the index of the best eligible node that has data, and the first one among equals.
+fn best(candidates: &[Candidate], is_eligible: impl Fn(&Candidate) -> bool) -> Option<usize> {
+    let all = candidates.iter().enumerate().rev();
+    let eligible = all.filter(|(_, it)| it.pulse.holds_data && it.is_trusted && is_eligible(it));
+    let rank = |&Candidate { pulse, is_current, .. }: &Candidate| {
+        (pulse.is_ready, pulse.has_room, pulse.is_voter, pulse.is_leader, is_current)
+    };
+    eligible.max_by_key(|(_, it)| rank(it)).map(|(index, _)| index)
 }
 
 /// Returns whether a node serves in the place of a cluster.

@@ -303,6 +303,7 @@ impl Leader {
             members.is_member(*peer) || (progress.match_index() < index && replica.now < until)
         };
         self.progress.retain(|peer, progress| stays(peer, progress));
+        self.reads.retain_followers(|peer| self.progress.contains_key(peer));
         if self.progress.keys().all(|peer| members.is_member(*peer)) {
             self.membership_changes.removal_notice_deadline = None;
         }

@@ -99,6 +99,11 @@ impl PendingReads {
         self.in_flight.push_back(ReadBatch { round, sent_at, read_index, requests });
     }
 
+    /// Forgets the reading followers that are not to be kept.
+    pub fn retain_followers(&mut self, is_kept: impl Fn(&NodeId) -> bool) {
+        self.reading_followers.retain(|follower, _| is_kept(follower));
+    }
+
     /// Returns all unanswered read requests, whether or not their heartbeat round has started.
     pub fn into_requests(self) -> impl Iterator<Item = RequestId> {
         self.in_flight.into_iter().flat_map(|asked| asked.requests).chain(self.waiting_for_round)
@@ -148,8 +153,8 @@ impl Leader {
         recipients: &mut BTreeSet<NodeId>,
     ) {
         let all_have_index = starts_round || !self.reads.has_reads_awaiting_next_round();
-        self.reads.reading_followers.retain(|follower, reader| {
-            let Some(progress) = self.progress.get(follower) else { return false };
+        for (follower, reader) in &mut self.reads.reading_followers {
+            let Some(progress) = self.progress.get(follower) else { continue };
             if reader.has_pending_request || replica.now < reader.push_commits_until {
                 reader.needed_commit_index = replica.commit_index;
                 reader.has_pending_request &= !all_have_index;
@@ -161,8 +166,7 @@ impl Leader {
                 recipients.insert(*follower);
                 reader.sent_commit_index = commit;
             }
-            true
-        });
+        }
     }
 
     /// Returns whether a follower's ReadIndex request can be answered without a heartbeat round.
