@@ -2,6 +2,8 @@
 //! The leader requests a digest (checksum) of the state at some log index, and the nodes compare
 //! their results. Requires [`Level::TENTH`](crate::Level::TENTH).
 
+use std::fmt;
+
 use crate::outcomes::Fitness;
 use crate::{LogIndex, NodeId};
 
@@ -67,10 +69,32 @@ pub enum UpgradeConsent {
     HeldByArchiver,
 }
 
-/// A field in which 0.6.0 describes a node's settings. It is ignored, and sent as unknown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct RetiredField {
-    pub(crate) kind: u64,
+/// A password's hash, salted with the cluster's id. It is never shown, because guesses could be
+/// tested against it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct PasswordFingerprint(pub u64);
+
+/// Whom a node's own settings admit at its client port.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum ClientAccess {
+    /// The node serves no clients of the store, or does not say.
+    #[default]
+    Unknown,
+    /// All clients.
+    Everyone,
+    /// The clients that connect over loopback.
+    Loopback,
+    /// The clients that have this password.
+    Password(PasswordFingerprint),
+}
+
+/// The settings of a node's client port. They count only until the cluster has an access policy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct PortSettings {
+    /// Whom they admit.
+    pub access: ClientAccess,
+    /// Whether clients must use TLS.
+    pub requires_tls: bool,
 }
 
 /// Which of the clients that its cluster admits a node refuses.
@@ -135,17 +159,17 @@ pub struct HealthReport {
     pub upgrade_consent: UpgradeConsent,
     /// Whether the sender is fit to serve clients and to lead.
     pub fitness: Fitness,
-    /// Keeps the later fields in their place.
-    pub retired: RetiredField,
+    /// The settings of the sender's client port.
+    pub port_settings: PortSettings,
     /// Why the sender would rather not lead.
     pub handicap: Handicap,
     /// Which clients the sender refuses because of its settings.
     pub refused_clients: RefusedClients,
 }
 
-impl Default for RetiredField {
-    fn default() -> RetiredField {
-        RetiredField { kind: 1 }
+impl fmt::Debug for PasswordFingerprint {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("<hidden>")
     }
 }
 

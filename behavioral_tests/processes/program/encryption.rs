@@ -20,8 +20,14 @@ fn own(cluster: &Cluster, node: usize) -> PathBuf {
 /// Creates a cluster whose files require TLS everywhere.
 pub fn bootstrap(nodes: usize, authority: &CertificateAuthority) -> Cluster {
     let cluster = Cluster::bootstrap(nodes, &[]);
+    require_tls(&cluster, authority);
+    cluster
+}
+
+/// Makes the files of a cluster require TLS everywhere.
+pub fn require_tls(cluster: &Cluster, authority: &CertificateAuthority) {
     for node in cluster.all() {
-        fs::copy(authority.member(&node.to_string()), own(&cluster, node)).unwrap();
+        fs::copy(authority.member(&node.to_string()), own(cluster, node)).unwrap();
         let file = cluster.data_directory(node).with_extension("toml");
         let text = fs::read_to_string(&file)
             .unwrap()
@@ -32,7 +38,6 @@ pub fn bootstrap(nodes: usize, authority: &CertificateAuthority) -> Cluster {
             .replace("\nauthority = \"\"", &format!("\nauthority = {:?}", authority.file()));
         fs::write(file, text).unwrap();
     }
-    cluster
 }
 
 /// Returns the exit code of a command, and all that it has printed.

@@ -206,15 +206,22 @@ fn a_node_without_tls_is_closed_until_the_floor_is_lowered() {
     });
 }
 
-#[test]
-#[ignore = "needs the newest released program in $RELEASED_RAFT"]
-fn before_the_level_rises_a_host_without_the_password_is_closed() {
+/// Starts a cluster that the released program has created, so that it is at level 14.
+fn before_the_level_rises(builder: testbed::Builder, prepare: impl Fn(&mut Cluster)) -> Cluster {
     let released = std::env::var("RELEASED_RAFT").expect("$RELEASED_RAFT");
-    let mut cluster = Cluster::create(&three().program(released.as_ref()));
+    let mut cluster = Cluster::create(&builder.program(released.as_ref()));
     for node in cluster.all() {
         cluster.node(node).program = crate::common::program().into();
     }
+    prepare(&mut cluster);
     cluster.start_all();
+    cluster
+}
+
+#[test]
+#[ignore = "needs the newest released program in $RELEASED_RAFT"]
+fn before_the_level_rises_a_host_without_the_password_is_closed() {
+    let mut cluster = before_the_level_rises(three(), |_| ());
     await_some("the requirement", || {
         let report = ask(&mut logged_in(&cluster, 2, "hush"), &["RAFT.STATUS"]);
         let Reply::Bulk(json) = report else { return None };
@@ -222,6 +229,67 @@ fn before_the_level_rises_a_host_without_the_password_is_closed() {
     });
     restart(&mut cluster, 2, "");
     assert_refused(&mut cluster.client(2), &["GET", "a"], "NOAUTH");
+}
+
+#[test]
+#[ignore = "needs the newest released program in $RELEASED_RAFT"]
+fn before_the_level_rises_a_host_with_a_mistyped_password_does_not_lead() {
+    let mut cluster = before_the_level_rises(three(), |it| it.set(3, "RAFT_PRIORITY", "9"));
+    let await_status = |cluster: &Cluster, is_due: &dyn Fn(&str) -> bool| {
+        await_some("the status", || is_due(&status(cluster)).then_some(()));
+    };
+    let is_reported = |text: &str| text.matches("client.password differs").count() == 1;
+    restart(&mut cluster, 3, "hsuh");
+    await_status(&cluster, &|text| is_reported(text) && !text.contains("leader 3"));
+    // The leader learns of it from the node's next report.
+    let await_refused_transfer = |cluster: &Cluster| {
+        let transfer = || Some(run(cluster, 1, &[SECRET], "transfer 3"));
+        let refusal = await_some("a refusal", || transfer().filter(|it| !it.status.success()));
+        failed(&refusal, 69, "can serve clients");
+    };
+    await_refused_transfer(&cluster);
+
+    // With a password of `default`, the node is only ahead of the others in a rotation.
+    assert_eq!(
+        ask(&mut logged_in(&cluster, 1, "hush"), &["ACL", "SETUSER", "default", ">hsuh"]),
+        ok()
+    );
+    await_status(&cluster, &|text| text.contains("leader 3") && !text.contains("differs"));
+
+    // The hosts cannot agree on a policy, so the rise of the level changes nothing.
+    restart(&mut cluster, 3, "hhus");
+    await_some("the upgrade", || {
+        run(&cluster, 1, &[SECRET], "upgrade").status.success().then_some(())
+    });
+    await_status(&cluster, &|text| {
+        text.contains("have the same client.password") && !text.contains("leader 3")
+    });
+    await_refused_transfer(&cluster);
+}
+
+#[test]
+#[ignore = "needs the newest released program in $RELEASED_RAFT"]
+fn before_the_level_rises_a_host_without_tls_is_closed() {
+    let authority = CertificateAuthority::default();
+    let prepare = |cluster: &mut Cluster| encryption::require_tls(cluster, &authority);
+    let mut cluster = before_the_level_rises(builder(3, &[]), prepare);
+    succeeds(&mut tool(&cluster, 1, &authority.file(), "cli set a 1"));
+    let mut read_with = |mode| {
+        cluster.kill(3);
+        cluster.set(3, "RAFT_TLS_CLIENTS", mode);
+        cluster.start(3);
+        succeeds(&mut tool(&cluster, 1, &authority.file(), "cli set a 1"));
+        let is_due = |reply: &Reply| match reply {
+            Reply::Error(text) => {
+                mode == "off" && text.starts_with("DENIED the cluster requires TLS")
+            }
+            _ => mode != "off",
+        };
+        await_some("the reply", || cluster.client(3).call(&["GET", "a"]).ok().filter(is_due))
+    };
+    read_with("off");
+    // That is the first round of disabling TLS.
+    assert_eq!(read_with("preferred"), bulk("1"));
 }
 
 #[test]

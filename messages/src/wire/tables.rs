@@ -8,8 +8,8 @@
 use super::*;
 use crate::digests::Digest;
 use crate::health::{
-    CheckDepth, ConsistencyCheck, DataCondition, Handicap, HealthReport, RefusedClients,
-    RetiredField, StateDigest, UpgradeConsent,
+    CheckDepth, ClientAccess, ConsistencyCheck, DataCondition, Handicap, HealthReport,
+    PasswordFingerprint, PortSettings, RefusedClients, StateDigest, UpgradeConsent,
 };
 use crate::link_trials::TrialMessage;
 use crate::message::{
@@ -26,7 +26,7 @@ use crate::{
     SnapshotPart, SnapshotPartReply, Supersession, Term, WitnessDiskBudget,
 };
 
-numbers! { Boot ClusterId CommandNumber GroupId Level LogIndex LogTime NodeId Round SessionId Term }
+numbers! { Boot ClusterId CommandNumber GroupId Level LogIndex LogTime NodeId PasswordFingerprint Round SessionId Term }
 
 record! { LogPosition [term, index] }
 
@@ -86,8 +86,8 @@ kinds! { Content {
         (HandshakeReply(HandshakeReply { receiver_incarnation: incarnation, incarnation_unknown_to_receiver: missing, receiver_durable_commit: kept, receiver_last_counted_generation: generation, min_generation_to_supersede: fence, no_later_incarnation_in_quorum: is_harmless }))
     10 [position] (DurableCommitPosition(position))
     11 [priority] (OfferToLeadWithPriority(priority))
-    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version; consent; fitness; retired; handicap; refused]
-        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version, upgrade_consent: consent, fitness, retired, handicap, refused_clients: refused }))
+    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version; consent; fitness; access; handicap; refused; requires_tls]
+        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version, upgrade_consent: consent, fitness, port_settings: PortSettings { access, requires_tls }, handicap, refused_clients: refused }))
     13 [] (DurableIndexesRequest)
     14 [held] (DurableIndexesReply(held))
     15 [message] (Outcomes(message))
@@ -152,7 +152,12 @@ kinds! { Handicap {
     5 [] (Behind)
 } }
 
-record! { RetiredField [kind] }
+kinds! { ClientAccess {
+    1 [] (Unknown)
+    2 [] (Everyone)
+    3 [] (Loopback)
+    4 [fingerprint] (Password(fingerprint))
+} }
 
 kinds! { RefusedClients {
     1 [] (None)

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use messages::health::{DataCondition, HealthReport, RefusedClients};
+use messages::health::{DataCondition, HealthReport, PortSettings, RefusedClients};
 use messages::{BatchOrigin, Boot, Forward, HandshakeRequest, NodeId};
 use states::{Micros, Time};
 
@@ -99,10 +99,11 @@ impl Peers {
         }
     }
 
-    /// Returns the condition that a peer has last reported, and where it answers as a sentinel.
-    pub fn report(&self, peer: NodeId) -> Option<(DataCondition, &str)> {
+    /// Returns the condition that a peer has last reported, where it answers as a sentinel, and the
+    /// settings of its client port.
+    pub fn report(&self, peer: NodeId) -> Option<(DataCondition, (&str, PortSettings))> {
         let (_, report) = self.0.get(&peer)?.report.as_ref()?;
-        Some((report.data_condition, &report.sentinel_address))
+        Some((report.data_condition, (&report.sentinel_address, report.port_settings)))
     }
 
     /// Returns which clients a peer has last reported to refuse. This outlasts its restart.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use messages::health::PortSettings;
 use messages::{Boot, ClusterId, GroupId, NodeId, NodeKind};
 use states::Micros;
 
@@ -96,6 +97,8 @@ pub struct ServerSettings {
     /// What the node tells the others of its port for clients of Redis Sentinel: see
     /// [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address).
     pub sentinel: Option<String>,
+    /// What the node tells the others of the settings of its client port.
+    pub port_settings: PortSettings,
     /// See
     /// [`HealthReport::application_version`](messages::health::HealthReport::application_version).
     pub version: u32,
@@ -154,6 +157,7 @@ impl Default for ServerSettings {
             has_outdated_archiver: false,
             priority: 0,
             sentinel: None,
+            port_settings: PortSettings::default(),
             version: 0,
             oldest_version: 1,
             accepts_differences: false,

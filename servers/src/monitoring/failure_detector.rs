@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::health::DataCondition;
+use messages::health::{DataCondition, PortSettings};
 use messages::{NodeId, NodeKind};
 use states::Micros;
 
@@ -32,6 +32,8 @@ pub struct MemberState {
     /// [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address), if it
     /// has reported.
     pub sentinel: Option<String>,
+    /// The settings of the member's client port, as it has last reported them.
+    pub port_settings: PortSettings,
 }
 
 /// Tracks which members appear to be down, from one node's point of view.
@@ -63,36 +65,33 @@ impl FailureDetector {
             let is_silent = is_due && peer.heard_ago.is_none_or(|ago| ago > silence);
             is_silent || !self.connected.contains(&peer.id)
         };
+        // The address of the sentinel stays borrowed, beside a state that lacks it.
         let see = |peer: Option<&PeerStatus>| {
             let id = peer.map_or(status.id, |peer| peer.id);
-            let (condition, sentinel) = server.checks().report_of(server.view(), id).unzip();
-            let is_down = condition == Some(DataCondition::DivergedState)
-                || peer.is_some_and(|peer| is_away(peer, condition.is_some()));
-            let refuses_clients = server.members().refuses_clients(id) && status.leader != Some(id);
-            (id, (is_down, refuses_clients, server.view().kind_of(id)), sentinel)
+            let (condition, ports) = server.checks().report_of(server.view(), id).unzip();
+            let (sentinel, port_settings) = ports.unzip();
+            let state = MemberState {
+                is_down: condition == Some(DataCondition::DivergedState)
+                    || peer.is_some_and(|peer| is_away(peer, condition.is_some())),
+                refuses_clients: server.members().refuses_clients(id) && status.leader != Some(id),
+                kind: server.view().kind_of(id),
+                sentinel: None,
+                port_settings: port_settings.unwrap_or_default(),
+            };
+            (id, state, sentinel)
         };
         let all = || status.peers.iter().map(Some).chain([None]).map(see);
-        let is_published =
-            |(id, state, sentinel): (NodeId, (bool, bool, NodeKind), Option<&str>)| {
-                let seen = self.published.get(&id);
-                seen.is_some_and(|seen| {
-                    (seen.is_down, seen.refuses_clients, seen.kind) == state
-                        && seen.sentinel.as_deref() == sentinel
-                })
-            };
+        let is_published = |(id, state, sentinel): (NodeId, MemberState, Option<&str>)| {
+            self.published.get(&id).is_some_and(|seen| {
+                MemberState { sentinel: None, ..*seen } == state
+                    && seen.sentinel.as_deref() == sentinel
+            })
+        };
         if self.published.len() == status.peers.len() + 1 && all().all(is_published) {
             return None;
         }
-        let owned = all().map(|(id, (is_down, refuses_clients, kind), sentinel)| {
-            (
-                id,
-                MemberState {
-                    is_down,
-                    refuses_clients,
-                    kind,
-                    sentinel: sentinel.map(str::to_owned),
-                },
-            )
+        let owned = all().map(|(id, state, sentinel)| {
+            (id, MemberState { sentinel: sentinel.map(str::to_owned), ..state })
         });
         self.published = owned.collect();
         Some(self.published.clone())

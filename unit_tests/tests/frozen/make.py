@@ -69,6 +69,7 @@ DIGESTS = [(10 + kind, NO_HASHES, (kind,), NO_HASHES, 300, b"\x02ok", DIGEST, [7
 FINISHED = (15, *DIGESTS[1][1:], True)
 HASHES = (300, [(2, 2**64 - 1, False, 300), (70_000, 0, True, 300)])
 HASHED_DIGESTS = [(10 + kind, HASHES, (kind,), HASHES) for kind in (2, 3, 4)]
+HEALTH_DEFAULTS = ([], 0, *((1,),) * 5, False)  # of the fields after the sentinel
 HEALTH_WITHOUT_SENTINEL = (
     12,
     [(300, 70_000, (1,)), (9, 300, (3,))],
@@ -192,6 +193,10 @@ VALUES = {
     "content/health/reluctant": (*HEALTH_WITHOUT_CONSENT, (1,), (2,)),
     "content/health/set_aside": (*HEALTH_WITHOUT_CONSENT, (1,), (3,)),
     "content/health/disputed": (*HEALTH_WITHOUT_CONSENT, (1,), (4,)),
+    "content/health/everyone": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (2,)),
+    "content/health/loopback": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (3,)),
+    "content/health/password": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (4, 2**64 - 1)),
+    "content/health/requires_tls": (*HEALTH_WITHOUT_CONSENT, *((1,),) * 5, True),
     "content/health/refuses_some": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (1,), (2,)),
     "content/health/refuses_all": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (1,), (3,)),
     "content/health/slow_disk": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (2,)),
@@ -259,11 +264,7 @@ OMITTED = [
     (TRUST, (0,)),
     (VALUES["content/introduction"], (0, [], 0, False)),
     (VALUES["content/recognition"], (0, 0, False)),
-    *((VALUES[f"content/health{kind}"], ([], 0, *((1,),) * 5)) for kind in ("", "/well", "/damaged_log")),
-    (VALUES["content/health/heard"], ((1,),) * 5),
-    *((VALUES[f"content/health/{kind}"], ((1,),) * 4) for kind in ("consent", "held_by_setting", "held_by_archiver")),
-    *((VALUES[f"content/health/{kind}"], ((1,),) * 3) for kind in ("reluctant", "set_aside", "disputed")),
-    *((VALUES[f"content/health/{kind}"], ((1,),)) for kind in ("slow_disk", "slow_links", "held_up", "behind")),
+    *((value, HEALTH_DEFAULTS[len(value) - 8 :]) for name, value in VALUES.items() if name.startswith("content/health")),
     (RECORD, ((0, 0, 0), [], False)),
     *((record, (False,)) for record in DIGESTS),
 ]

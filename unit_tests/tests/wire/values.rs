@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use messages::frame::Header;
 use messages::health::{
-    CheckDepth, ConsistencyCheck, DataCondition, Handicap, HealthReport, RefusedClients,
-    StateDigest, UpgradeConsent,
+    CheckDepth, ClientAccess, ConsistencyCheck, DataCondition, Handicap, HealthReport,
+    PasswordFingerprint, PortSettings, RefusedClients, StateDigest, UpgradeConsent,
 };
 use messages::link_trials::TrialMessage;
 use messages::outcomes::Fitness;
@@ -392,6 +392,13 @@ fn server_cases() -> Vec<Case> {
         case("content/health/reluctant", with_fitness(Fitness::Reluctant)),
         case("content/health/set_aside", with_fitness(Fitness::SetAside)),
         case("content/health/disputed", with_fitness(Fitness::Disputed)),
+        case("content/health/everyone", admitting(ClientAccess::Everyone, false)),
+        case("content/health/loopback", admitting(ClientAccess::Loopback, false)),
+        case(
+            "content/health/password",
+            admitting(ClientAccess::Password(PasswordFingerprint(u64::MAX)), false),
+        ),
+        case("content/health/requires_tls", admitting(ClientAccess::Unknown, true)),
         case("content/health/refuses_some", refusing(RefusedClients::Some)),
         case("content/health/refuses_all", refusing(RefusedClients::All)),
         case("content/health/slow_disk", handicapped(Handicap::SlowDisk)),
@@ -610,6 +617,11 @@ fn health(sentinel: &str) -> Content {
 
 fn consenting(upgrade_consent: UpgradeConsent) -> Content {
     Content::HealthReport(HealthReport { upgrade_consent, ..HealthReport::default() })
+}
+
+fn admitting(access: ClientAccess, requires_tls: bool) -> Content {
+    let port_settings = PortSettings { access, requires_tls };
+    Content::HealthReport(HealthReport { port_settings, ..HealthReport::default() })
 }
 
 fn refusing(refused_clients: RefusedClients) -> Content {

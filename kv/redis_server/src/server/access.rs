@@ -2,6 +2,7 @@
 //! users and the access policy. The copy may be stale, so it is fetched from the cluster where that
 //! matters (docs/security.md).
 
+mod before_policy;
 mod differences;
 
 use std::cell::{Cell, RefCell};
@@ -12,7 +13,7 @@ use messages::{NodeId, Operation};
 use servers::group::api::{Batch, Outcome, Status};
 use servers::net::socket::Encryption;
 use states::{Role, Time};
-use store::users::access_policy::{AccessSettings, TlsFloor, salted};
+use store::users::access_policy::{AccessSettings, Key, TlsFloor, salted};
 use store::users::mirror::UserMirror;
 use store::users::rule::PasswordHash;
 use store::users::user::User;
@@ -122,6 +123,8 @@ pub struct AccessControl {
     /// Whether the cluster has confirmed a policy that this node's settings will not change.
     pub is_settled: Cell<bool>,
     in_force: Cell<InForce>,
+    /// The setting in which this node differs from other voters, until there is a policy.
+    deviation: Cell<Option<Key>>,
     /// The current warning about this node's settings.
     pub warning: RefCell<Option<String>>,
     pub acl_log: RefCell<AclLog>,
@@ -157,6 +160,7 @@ impl AccessControl {
             predates_policy: Cell::new(access.predates_policy),
             is_settled: Cell::new(access.users.is_none()),
             in_force: Cell::default(),
+            deviation: Cell::default(),
             warning: RefCell::default(),
             acl_log: RefCell::default(),
         }
@@ -190,7 +194,10 @@ impl AccessControl {
             needs_node_password,
             is_locked_by_users,
             is_protected: (self.protected || adopted.is_protected) && !has_login,
-            tls: adopted.tls,
+            tls: match self.deviation.get() {
+                Some(Key::Tls) => adopted.tls.max(TlsFloor::Required),
+                _ => adopted.tls,
+            },
         }
     }
 

@@ -99,6 +99,7 @@ pub fn start_store<M: StateMachine + 'static>(
     let superblock = disk.and_then(|disk| Superblock::read(&disk).ok());
     let first_level = superblock.map_or(Level::NEWEST, |superblock| superblock.first_level);
     server.access.predates_policy = first_level < Level::FIFTEENTH;
+    let port_settings = server.access.port_settings(identity.cluster);
     let is_wildcard =
         config.client_listen.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());
     let lacks_address = config.is_standalone && is_wildcard;
@@ -130,6 +131,7 @@ pub fn start_store<M: StateMachine + 'static>(
     );
     settings.on_leadership = Box::new(|now| logging::stands(now.term, now.role));
     settings.server.sentinel = Some(told);
+    settings.server.port_settings = port_settings;
     settings.server.first_dispute_stage = first_dispute_stage;
     settings.log.retention = storage::retention::Policy {
         period: config.retention.into(),

@@ -16,7 +16,9 @@ mod scrub;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use messages::health::{CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest};
+use messages::health::{
+    CheckDepth, ConsistencyCheck, DataCondition, HealthReport, PortSettings, StateDigest,
+};
 use messages::{Level, LogIndex, LogPosition, NodeId};
 use states::{Micros, Time};
 
@@ -98,18 +100,16 @@ impl DataChecks {
             .collect()
     }
 
-    /// Returns the condition that a node has last reported, and where it answers as a sentinel. A
-    /// node that has reported does so once a second.
+    /// Returns the condition that a node has last reported, where it answers as a sentinel, and the
+    /// settings of its client port. A node that has reported does so once a second.
     pub(crate) fn report_of<'a>(
         &self,
         view: ClusterView<'a>,
         node: NodeId,
-    ) -> Option<(DataCondition, &'a str)> {
+    ) -> Option<(DataCondition, (&'a str, PortSettings))> {
         if node == view.replica().id {
-            return Some((
-                self.own.condition(),
-                view.settings.sentinel.as_deref().unwrap_or_default(),
-            ));
+            let sentinel = view.settings.sentinel.as_deref().unwrap_or_default();
+            return Some((self.own.condition(), (sentinel, view.settings.port_settings)));
         }
         view.peers.report(node)
     }

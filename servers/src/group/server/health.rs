@@ -97,6 +97,7 @@ impl<M: StateMachine> Server<M> {
             application_version: self.settings.version,
             upgrade_consent: self.admin.upgrade.consent(),
             fitness,
+            port_settings: self.settings.port_settings,
             refused_clients: self.health.refused_clients,
             handicap: self.leadership.reported_handicap(),
             ..of_data

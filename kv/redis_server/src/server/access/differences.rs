@@ -36,6 +36,7 @@ impl AccessControl {
             None if !self.is_settled.get() && self.warning.borrow().is_some() => {
                 RefusedClients::All
             }
+            None if self.deviation.get().is_some() => RefusedClients::Some,
             _ => RefusedClients::None,
         }
     }
@@ -55,7 +56,7 @@ impl AccessControl {
         Some(format!("{effect} until nodes {one} and {other} have the same {key}"))
     }
 
-    /// Explains how this node's settings differ from the policy.
+    /// Explains how this node's settings differ from the policy, or from other nodes' until there is one.
     pub fn difference(&self) -> Option<String> {
         let users = self.mirror.users();
         if self.is_password_missing() {
@@ -70,7 +71,12 @@ impl AccessControl {
                     .to_owned(),
             );
         }
-        let policy = users.agreed_policy()?;
+        let Some(policy) = users.agreed_policy() else {
+            let key = name_of(self.deviation.get()?);
+            return Some(format!(
+                "this node's {key} differs from other nodes', so it refuses their clients"
+            ));
+        };
         let (mut own, adopted) = (self.settings(policy.salt()), policy.adopted());
         // A node that has another password of `default` is ahead of the others in a rotation.
         if is_valid && !self.in_force().has_own_password {
