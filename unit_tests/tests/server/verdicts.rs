@@ -181,7 +181,9 @@ fn a_node_that_refuses_clients_is_not_relied_on_but_can_be_stopped() {
         situation.evidence.refusing_clients =
             refusing.iter().map(|node| (*node, RefusedClients::All)).collect();
         let verdict = situation.verdict();
-        assert_eq!((verdict.obstacle, verdict.survives, verdict.copies), (None, 0, 3));
-        assert_eq!(verdict.dispensable, dispensable);
+        let (obstacle, copies) =
+            if refusing.len() == 3 { (Some(Obstacle::AccessSettings), 0) } else { (None, 3) };
+        assert_eq!((verdict.obstacle, verdict.survives, verdict.copies), (obstacle, 0, copies));
+        assert_eq!((verdict.serves_reads, verdict.dispensable), (obstacle.is_none(), dispensable));
     }
 }

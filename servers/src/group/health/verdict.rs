@@ -83,6 +83,8 @@ pub enum Obstacle {
     Migration,
     /// The data is still being copied from another server.
     Loading,
+    /// The settings of every data node make it refuse all clients.
+    AccessSettings,
 }
 
 /// The health of a cluster.
@@ -108,7 +110,7 @@ pub struct ClusterVerdict {
 
 impl Obstacle {
     /// All obstacles.
-    pub const ALL: [Obstacle; 11] = [
+    pub const ALL: [Obstacle; 12] = [
         Obstacle::NoLeader,
         Obstacle::NoMajority,
         Obstacle::FullDisks,
@@ -120,6 +122,7 @@ impl Obstacle {
         Obstacle::MemoryPressure,
         Obstacle::Migration,
         Obstacle::Loading,
+        Obstacle::AccessSettings,
     ];
 
     /// Returns the stable identifier that JSON and metrics use.
@@ -136,6 +139,7 @@ impl Obstacle {
             Obstacle::MemoryPressure => "memory-pressure",
             Obstacle::Migration => "migration",
             Obstacle::Loading => "loading",
+            Obstacle::AccessSettings => "access-settings",
         }
     }
 
@@ -159,6 +163,7 @@ impl Obstacle {
             }
             Obstacle::Migration => "a migration is in progress: writes are refused",
             Obstacle::Loading => "a migration is loading the data: reads and writes are refused",
+            Obstacle::AccessSettings => "no node admits clients: reads and writes are refused",
         }
     }
 
@@ -212,7 +217,8 @@ impl Situation {
             obstacle,
             serves_reads: self.leader.is_some_and(hears_quorum)
                 && !self.evidence.is_leader_new
-                && !self.evidence.obstacle.is_some_and(Obstacle::blocks_reads),
+                && !self.evidence.obstacle.is_some_and(Obstacle::blocks_reads)
+                && !self.refuses_all_clients(),
             survives,
             dispensable: members.all().filter(is_dispensable).collect(),
             copies: if obstacle.is_none() { self.copies() } else { 0 },
@@ -254,8 +260,14 @@ impl Situation {
             // Missing data nodes cause both obstacles, and `FullWitness` is more specific.
             Some(Obstacle::FullWitness) => Some(Obstacle::FullWitness),
             _ if !has_quorum => Some(Obstacle::NoMajority),
-            other => other,
+            other => other.or(self.refuses_all_clients().then_some(Obstacle::AccessSettings)),
         }
+    }
+
+    fn refuses_all_clients(&self) -> bool {
+        let Evidence { witnesses, refusing_clients, .. } = &self.evidence;
+        let is_closed = |node| refusing_clients.contains(&(node, RefusedClients::All));
+        self.membership.all().all(|node| witnesses.contains(&node) || is_closed(node))
     }
 
     fn is_dispensable(&self, node: NodeId) -> bool {

@@ -207,7 +207,13 @@ pub fn for_obstacle(obstacle: Option<Obstacle>, evidence: &Evidence) -> String {
         Some(Obstacle::FullMemory) => FREE_MEMORY.into(),
         Some(Obstacle::MemoryPressure) => "Give that voter more memory, or delete keys.".into(),
         Some(Obstacle::Migration | Obstacle::Loading) => FINISH_MIGRATION.into(),
-        Some(Obstacle::FailingSnapshots | Obstacle::WrongData | Obstacle::OtherCluster) | None => {
+        Some(
+            Obstacle::FailingSnapshots
+            | Obstacle::WrongData
+            | Obstacle::OtherCluster
+            | Obstacle::AccessSettings,
+        )
+        | None => {
             format!("Read the server log of node {}.", evidence.status.node)
         }
     }
