@@ -46,13 +46,6 @@ impl TakeoverState {
         if mandate.epoch == 0 || mandate <= own.mandate {
             return next;
         }
-        // Version 0.6.0 has resumed this cluster without an epoch. That came after the takeover.
-        if own.is_resumed_without_mandate()
-            && self.abandoned_for(cluster).any(|it| it == mandate.cluster)
-        {
-            next.mandate = Mandate { epoch: mandate.epoch.saturating_add(1), cluster, ..mandate };
-            return next;
-        }
         let plan = self.accepted_plan(cluster);
         // A node that enters the successor of its plan, and then goes back, must not stay stopped.
         if plan.is_none_or(|plan| plan.to != mandate.cluster) {

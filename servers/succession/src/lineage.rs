@@ -5,11 +5,9 @@ use std::collections::BTreeSet;
 
 use messages::{ClusterId, Mandate, MemberRoles, Supersession};
 
-/// The epochs of clusters that have no recorded mandate begin here. That is above every count of
-/// restores, and below every clock.
-const FIRST_DERIVED_EPOCH: u64 = 1 << 32;
-/// The distance between two such epochs, which leaves room for restores in place.
-const DERIVED_EPOCH_STEP: u64 = 1 << 16;
+/// The epochs of clusters that have no recorded mandate are multiples of this. They are above every
+/// count of restores, and leave room for the seconds since 1970.
+const DERIVED_EPOCH_STEP: u64 = 1 << 32;
 /// The epochs that were taken from a clock are above this.
 const LAST_DERIVED_EPOCH: u64 = 1 << 48;
 
@@ -49,10 +47,7 @@ impl Lineage {
         has_resumed: bool,
     ) -> Lineage {
         predecessors.remove(&cluster);
-        let epoch = match 2 * predecessors.len() as u64 + u64::from(has_resumed) {
-            0 => 0,
-            steps => FIRST_DERIVED_EPOCH + steps * DERIVED_EPOCH_STEP,
-        };
+        let epoch = (2 * predecessors.len() as u64 + u64::from(has_resumed)) * DERIVED_EPOCH_STEP;
         let derived = Mandate { epoch, cluster, service: cluster };
         let mandate = if recorded.epoch > 0 { recorded } else { derived };
         Lineage { cluster, mandate, predecessors, inherited: BTreeSet::new() }
@@ -62,6 +57,12 @@ impl Lineage {
     pub(crate) fn presumed_mandate_of(&self, successor: ClusterId) -> Mandate {
         let predecessors = self.predecessors.iter().copied().chain([self.cluster]).collect();
         Lineage::new(successor, Mandate::default(), predecessors, false).mandate
+    }
+
+    /// Returns an epoch for a takeover at this time that a `--resume` of version 0.6.0 outranks.
+    /// `clock` is in microseconds.
+    pub(crate) fn derived_epoch_of(&self, successor: ClusterId, clock: u64) -> u64 {
+        self.presumed_mandate_of(successor).epoch + clock / 1_000_000 % DERIVED_EPOCH_STEP
     }
 
     /// Returns the mandate that a node with this lineage keeps after it has heard from another.
@@ -86,30 +87,11 @@ impl Lineage {
     /// Returns whether this cluster has replaced the one that `old` has chosen, although its derived
     /// epoch may be lower: backups of version 0.6.0 omit the successors that a cluster has abandoned.
     fn has_passed(&self, old: &Lineage) -> bool {
-        (FIRST_DERIVED_EPOCH..LAST_DERIVED_EPOCH).contains(&old.mandate.epoch)
+        (DERIVED_EPOCH_STEP..LAST_DERIVED_EPOCH).contains(&old.mandate.epoch)
             && self.successor().is_none()
             && self.predecessors.contains(&old.mandate.cluster)
             && old.clusters().all(|its| its != self.cluster)
             && old.clusters().any(|its| self.clusters().all(|own| own != its))
-    }
-
-    /// Returns whether version 0.6.0 has resumed this cluster, and no choice is known since.
-    pub(crate) fn is_resumed_without_mandate(&self) -> bool {
-        (FIRST_DERIVED_EPOCH..LAST_DERIVED_EPOCH).contains(&self.mandate.epoch)
-            && self.mandate.epoch % (2 * DERIVED_EPOCH_STEP) == DERIVED_EPOCH_STEP
-            && self.successor().is_none()
-    }
-
-    /// Returns this lineage as it would be if a later version than 0.6.0 had resumed its cluster in the
-    /// place of `abandoned`. Its derived epoch would lose to one that was taken from a clock.
-    #[must_use]
-    pub fn resumed_after(&self, abandoned: &Lineage) -> Lineage {
-        let mut lineage = self.clone();
-        if self.successor().or(abandoned.successor()).is_none() {
-            lineage.mandate.epoch =
-                self.mandate.epoch.max(abandoned.mandate.epoch.saturating_add(1));
-        }
-        lineage
     }
 
     /// Returns this lineage with the latest mandate of its service among the `others`.

@@ -220,11 +220,6 @@ pub fn of(status: &ClusterStatus) -> Option<Report> {
             is_configured_standby: takeover.configured_standby,
             is_at_standby_site: takeover.standby_site,
             old_hosts: takeover.old_hosts.clone(),
-            ignored: if takeover.mandate.is_none() {
-                ids(&takeover.abandoned)
-            } else {
-                BTreeSet::new()
-            },
         },
         sites: takeover.sites.clone(),
         members_version: status.members_version.unwrap_or(0),

@@ -116,7 +116,6 @@ impl Admin {
             is_configured_standby: self.settings.kind == NodeKind::Standby,
             is_at_standby_site: self.settings.is_at_standby_site,
             old_hosts: takeover_state.old_hosts.clone(),
-            ..Summary::default()
         };
         let sites = takeover_state.sites(cluster, &check.roles.sites).clone();
         (summary, takeover_state.lineage(cluster, &check.roles), sites)

@@ -78,9 +78,6 @@ pub struct TakeoverSummary {
     pub is_at_standby_site: bool,
     /// The addresses at which nodes of replaced clusters may return.
     pub old_hosts: BTreeSet<String>,
-    /// The successors that version 0.6.0 has abandoned, if the node runs that. It stops for none of
-    /// them, whatever their mandate.
-    pub ignored: BTreeSet<ClusterId>,
 }
 
 /// What a node has received from another one.

@@ -66,14 +66,7 @@ impl Context {
             let next = match answer {
                 HostAnswer::Notice(mandate) => state.after_notice(&own, *mandate),
                 HostAnswer::Report(its) if self.settings.has_secret => {
-                    let heard = its.announced().map(|it| {
-                        if its.takeover.ignored.contains(&own.cluster) {
-                            it.resumed_after(&own)
-                        } else {
-                            it.clone()
-                        }
-                    });
-                    state.after_hearing(&own, &heard)
+                    state.after_hearing(&own, its.announced())
                 }
                 _ => continue,
             };

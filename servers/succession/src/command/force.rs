@@ -172,8 +172,14 @@ impl View<'_> {
             Plan { from, to, mandate, last, voters, replaces, sites, upload }.with_ids(&[from])
         });
         let service = self.informed(&founder.lineage).mandate.service;
-        let mandate = Mandate { epoch: self.forced_epoch(plan.to), cluster: plan.to, service };
-        Ok(Plan { mandate: Some(mandate), ..plan })
+        let epoch = if founder.is_at_old_level {
+            // The voters may run version 0.6.0, whose `--resume` could never outrank a clock.
+            let derived = founder.lineage.derived_epoch_of(plan.to, self.command.clock);
+            self.next_epoch(plan.to).max(derived)
+        } else {
+            self.forced_epoch(plan.to)
+        };
+        Ok(Plan { mandate: Some(Mandate { epoch, cluster: plan.to, service }), ..plan })
     }
 
     /// Completes the successor cluster. `known` is the node that knows most about it.

@@ -56,21 +56,6 @@ fn only_a_successor_with_the_secret_stops_a_node() {
 }
 
 #[test]
-fn a_successor_stops_for_a_cluster_that_version_0_6_has_resumed_in_its_place() {
-    for is_resumed in [true, false] {
-        let (mut scene, old) = (two_sites(true), ClusterId(6));
-        scene.own.lineage = chosen(CLUSTER, old, 1 << 50);
-        let mut other = report_of(chosen(old, old, 1 << 33), B);
-        other.takeover.ignored.extend(is_resumed.then_some(CLUSTER));
-        scene.answers.insert("b", HostAnswer::Report(other));
-        let own = scene.own.lineage.clone();
-        scene.finds_intact_with(|found| found.lineage = own);
-        scene.pass(10);
-        assert_eq!(stop(&scene).and_then(|stop| stop.successor), is_resumed.then_some(old));
-    }
-}
-
-#[test]
 fn a_successor_that_has_moved_is_found_at_its_listed_address() {
     let mut scene = two_sites(true);
     let standby = scene.own.members.iter_mut().find(|member| member.node == B).unwrap();

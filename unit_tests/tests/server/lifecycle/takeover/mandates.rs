@@ -118,14 +118,3 @@ fn a_cluster_that_version_0_6_has_resumed_stops_for_a_restore_of_its_backup() {
     );
     assert_eq!(moved.informed_by([&resumed, &abandoned]), moved);
 }
-
-#[test]
-fn a_cluster_that_version_0_6_has_resumed_outbids_the_abandoned_successor_once() {
-    let (state, resumed) = old_node(1, &[], &[], json!({ "abandoned": [["1", "2"]] }));
-    let abandoned = chosen(ClusterId(2), ClusterId(1), CLOCK);
-    let state = state.after_hearing(&resumed, [&abandoned]);
-    let resumed = state.lineage(ClusterId(1), &MemberRoles::default());
-    assert!(state.stop.is_none() && resumed.replaces(&abandoned));
-    let chosen_again = chosen(ClusterId(2), ClusterId(1), CLOCK + 9);
-    assert!(state.after_hearing(&resumed, [&chosen_again]).stop.is_some());
-}
