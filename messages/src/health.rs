@@ -98,7 +98,7 @@ pub struct PortSettings {
 }
 
 /// Which of the clients that its cluster admits a node refuses.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RefusedClients {
     /// None, or the node does not say.
     #[default]
@@ -106,6 +106,8 @@ pub enum RefusedClients {
     /// Some of them. This also occurs while a rolling restart changes the settings, so the other
     /// nodes must be free to restart.
     Some,
+    /// Those that at least half of the data voters admit, while the cluster has no access policy.
+    Most,
     /// All of them, since it cannot provide the protection that the cluster requires.
     All,
 }
@@ -170,6 +172,13 @@ pub struct HealthReport {
 impl fmt::Debug for PasswordFingerprint {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("<hidden>")
+    }
+}
+
+impl ClientAccess {
+    /// Returns the node's password, if it has one.
+    pub fn password(self) -> Option<PasswordFingerprint> {
+        if let ClientAccess::Password(password) = self { Some(password) } else { None }
     }
 }
 

@@ -269,6 +269,28 @@ fn before_the_level_rises_a_host_with_a_mistyped_password_does_not_lead() {
 
 #[test]
 #[ignore = "needs the newest released program in $RELEASED_RAFT"]
+fn before_the_level_rises_the_only_host_with_the_right_password_must_keep_running() {
+    // Node 2 keeps the released program, which does not say that it refuses clients.
+    let released = std::env::var("RELEASED_RAFT").expect("$RELEASED_RAFT");
+    let prepare = |cluster: &mut Cluster| cluster.node(2).program = released.clone().into();
+    let mut cluster = before_the_level_rises(three().witness(true), prepare);
+    let can_stop =
+        |cluster: &Cluster, node| run(cluster, 1, &[SECRET], &format!("status --can-stop {node}"));
+    await_some("health", || can_stop(&cluster, 1).status.success().then_some(()));
+    restart(&mut cluster, 2, "hsuh");
+    await_some("a leader", || {
+        run(&cluster, 1, &[SECRET], "transfer 1").status.success().then_some(())
+    });
+    await_some("the warning", || {
+        status(&cluster).contains("client.password differs").then_some(())
+    });
+    for node in [1, 2] {
+        failed(&can_stop(&cluster, node), 69, "admit the cluster's clients");
+    }
+}
+
+#[test]
+#[ignore = "needs the newest released program in $RELEASED_RAFT"]
 fn before_the_level_rises_a_host_without_tls_is_closed() {
     let authority = CertificateAuthority::default();
     let prepare = |cluster: &mut Cluster| encryption::require_tls(cluster, &authority);

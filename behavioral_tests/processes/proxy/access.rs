@@ -6,7 +6,7 @@ use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
 use tls::testing::CertificateAuthority;
 
 use super::{Proxy, Talk, codes};
-use crate::common::cluster::Cluster;
+use crate::common::cluster::{Cluster, await_some, bulk, ok};
 use crate::common::raft;
 use crate::program::encryption::{self, fails, succeeds};
 
@@ -97,4 +97,28 @@ fn a_login_in_the_address_is_refused() {
     {
         assert_eq!(fails(raft().args(["proxy", "--at", at]), why), Some(2));
     }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
+fn a_follower_that_refuses_clients_is_avoided() {
+    let secret = ("RAFT_CLUSTER_SECRET", "5f0c9e1b7a3d48c2b6e49d07f1a8c35e");
+    let mut cluster = Cluster::start_new(3, &[secret, ("RAFT_CLIENT_PROTECTED", "false")]);
+    let addresses = [1, 2, 3].map(|node| cluster.address(node));
+    cluster.kill(3);
+    cluster.set(3, "RAFT_CLIENT_PROTECTED", "true");
+    cluster.start(3);
+    cluster.log_where(3, |line| line.contains("client.protected differs"));
+    assert_eq!(cluster.ask(3, &["SET", "k", "v"]), ok());
+    let proxy = Proxy::start(&addresses);
+    let is_ready = |it: &String| proxy.count(&format!("node_ready{{address=\"{it}\"}}")) == 1;
+    await_some("two ready nodes", || {
+        (addresses.each_ref().map(is_ready) == [true, true, false]).then_some(())
+    });
+    // A node that has not sent a pulse yet would look the same.
+    for _ in 0..20 {
+        assert_eq!(connect_from_afar(&proxy).ask("set k v"), "+OK");
+        assert_eq!(cluster.ask(3, &["GET", "k"]), bulk("v"));
+    }
+    assert!(!is_ready(&addresses[2]));
 }

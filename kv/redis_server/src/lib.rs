@@ -55,6 +55,7 @@ pub use listener::on_memory_sample;
 pub use listener::serve;
 use route_target::RouteTarget;
 pub use server::RedisServer;
+pub use server::access::mismatch::{AccessMismatch, DefaultUser};
 pub use server::access::{Access, hash_password};
 pub use server::memory_pressure::MemorySample;
 pub use server::settings::{Member, Settings};

@@ -27,7 +27,7 @@ pub mod traffic;
 mod write_refusals;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ use config::ClientMode;
 use config::limits::{self, Files};
 use hub::Hub;
 use messages::health::RefusedClients;
-use messages::{Contact, Level, NodeId};
+use messages::{Contact, Level, Membership, NodeId};
 use servers::group::api::{Batch, Filled, Outcome, PeerStatus, Status, Trouble};
 use servers::monitoring::failure_detector::Presence;
 use states::{Micros, Time, WallTime};
@@ -311,9 +311,14 @@ impl RedisServer {
             .for_each(|shared_hub| shared_hub.with_hub(|hub| hub.remove_client(client)));
     }
 
-    /// Returns which clients this node refuses although its cluster admits them.
-    pub fn refused_clients(&self) -> RefusedClients {
-        self.access_control.refused_clients()
+    /// Returns which clients this node refuses although its cluster admits them. Until the cluster has
+    /// an access policy, also judges the other members, since those with version 0.6.0 do not say.
+    pub fn refused_clients(&self, members: &Membership) -> BTreeMap<NodeId, RefusedClients> {
+        let (access_control, presence) = (&self.access_control, self.presence.borrow());
+        let mut refused = access_control.compare_members(self.settings.cluster, members, &presence);
+        let own = refused.entry(self.settings.node).or_default();
+        *own = access_control.refused_clients().max(*own);
+        refused
     }
 
     /// Returns why this node admits no clients. Settings that merely differ from the cluster's do not

@@ -163,6 +163,7 @@ kinds! { RefusedClients {
     1 [] (None)
     2 [] (Some)
     3 [] (All)
+    4 [] (Most)
 } }
 
 record! { ConsistencyCheck [number, index, depth] }

@@ -1,10 +1,11 @@
 //! Requests to a node other than batches: snapshots, the end of the log, checks, and admin requests
 //! to the leader. The driver passes them to the server, and returns the results.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use messages::health::RefusedClients;
-use messages::{ClusterId, LogIndex, LogPosition};
+use messages::{ClusterId, LogIndex, LogPosition, NodeId};
 use states::{Log, Time};
 use tokio::sync::oneshot::Sender;
 
@@ -63,7 +64,7 @@ pub enum AdminRequest {
     /// See [`Server::set_outdated_archiver`].
     OutdatedArchiver(bool),
     /// See [`Server::set_refused_clients`].
-    RefusedClients(RefusedClients),
+    RefusedClients(BTreeMap<NodeId, RefusedClients>),
     /// See [`Server::clear_removed_damage`].
     ClearRemovedDamage,
     /// A deep check of all nodes.

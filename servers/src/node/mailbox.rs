@@ -2,13 +2,14 @@
 //! from any thread and wait for their outcomes. Must never block, and never reorder batches.
 //! Wakes the server once, however much arrives.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::mem;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use messages::health::RefusedClients;
-use messages::{ClusterId, Level, LogIndex, LogPosition, Operation};
+use messages::{ClusterId, Level, LogIndex, LogPosition, NodeId, Operation};
 use states::Time;
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -293,8 +294,8 @@ impl Mailbox {
         self.wake();
     }
 
-    /// Tells the node which clients it refuses.
-    pub fn set_refused_clients(&self, refused: RefusedClients) {
+    /// Tells the node which clients it and other members refuse.
+    pub fn set_refused_clients(&self, refused: BTreeMap<NodeId, RefusedClients>) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::RefusedClients(refused));
         self.wake();
     }

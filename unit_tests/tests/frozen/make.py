@@ -199,6 +199,7 @@ VALUES = {
     "content/health/requires_tls": (*HEALTH_WITHOUT_CONSENT, *((1,),) * 5, True),
     "content/health/refuses_some": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (1,), (2,)),
     "content/health/refuses_all": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (1,), (3,)),
+    "content/health/refuses_most": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (1,), (4,)),
     "content/health/slow_disk": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (2,)),
     "content/health/slow_links": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (3,)),
     "content/health/held_up": (*HEALTH_WITHOUT_CONSENT, (1,), (1,), (1,), (4,)),

@@ -1,6 +1,7 @@
 //! The Redis server in one process: its protocol, transactions and sessions. The tests beside a
 //! real Redis are ignored without `redis-server`.
 
+mod access_mismatches;
 mod catalog;
 mod changes;
 mod channels;

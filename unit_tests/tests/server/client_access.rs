@@ -10,7 +10,9 @@ use crate::bench::{Bench, verdict_of};
 const REPORTED: u64 = 3_000;
 
 fn configure(bench: &mut Bench, nodes: &[u64], refused: RefusedClients) {
-    nodes.iter().for_each(|node| bench.server_mut(*node).set_refused_clients(refused));
+    nodes.iter().for_each(|node| {
+        bench.server_mut(*node).set_refused_clients([(NodeId(*node), refused)].into())
+    });
     bench.run_for(REPORTED);
 }
 

@@ -401,6 +401,7 @@ fn server_cases() -> Vec<Case> {
         case("content/health/requires_tls", admitting(ClientAccess::Unknown, true)),
         case("content/health/refuses_some", refusing(RefusedClients::Some)),
         case("content/health/refuses_all", refusing(RefusedClients::All)),
+        case("content/health/refuses_most", refusing(RefusedClients::Most)),
         case("content/health/slow_disk", handicapped(Handicap::SlowDisk)),
         case("content/health/slow_links", handicapped(Handicap::SlowLinks)),
         case("content/health/held_up", handicapped(Handicap::HeldUp)),

@@ -56,14 +56,6 @@ fn password_report(
         .then(|| access_commands::report_password(status.id, has_password, &members))
 }
 
-fn compare_with_voters(server: &RedisServer, status: &Status) {
-    let presence = server.presence.borrow();
-    let voters = presence.iter().filter(|(node, _)| status.membership.is_voter(**node));
-    let voters = Vec::from_iter(voters.map(|(_, seen)| seen.port_settings));
-    let own = presence.get(&status.id).map(|seen| seen.port_settings.access).unwrap_or_default();
-    server.access_control.compare_with(server.settings.cluster, own, &voters);
-}
-
 /// Returns whether this node may serve data by the policy that it has fetched. It may not if its
 /// own settings are about to change that, or it would briefly accept a password that was replaced.
 pub fn settle(server: &RedisServer, status: &Status) -> bool {
@@ -120,7 +112,6 @@ pub async fn keep_settings_reported(server: &RedisServer, backend: &impl Backend
         if is_due || access_control.is_witness || !access_control.is_settled.get() {
             user_sync::fetch_if_leader_known(access_control, backend, clock()).await;
         }
-        compare_with_voters(server, &status);
         let conflict = server.access_conflict(&status);
         let is_stuck = conflict.is_some() || status.leader.is_none();
         let warning = conflict.or_else(|| access_control.difference());

@@ -54,7 +54,9 @@ pub async fn send_pulses(
 fn encoded_pulse(server: &RedisServer, backend: &impl Backend) -> Vec<u8> {
     let (status, settings) = (backend.status(), &server.settings);
     let data_nodes = status.membership.all().filter(|node| server.kind_of(*node).holds_data());
-    let is_open = server.why_closed().is_none();
+    let is_avoided =
+        server.presence.borrow().get(&status.id).is_some_and(|own| own.refuses_clients);
+    let is_open = server.why_closed().is_none() && !is_avoided;
     let Lineage { mandate, predecessors, .. } =
         backend.lineage().unwrap_or_else(|| Lineage::first(settings.cluster));
     let pulse = Pulse {

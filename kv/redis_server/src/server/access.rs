@@ -4,6 +4,7 @@
 
 mod before_policy;
 mod differences;
+pub mod mismatch;
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -34,6 +35,11 @@ const BELOW_TLS_FLOOR_ERROR: &[u8] =
     Correct tls.clients and tls.client_certificates, and restart it. To do without, run this at \
     another node, or with the cluster's secret or a temporary RAFT_CLUSTER_SECOND_SECRET: raft cli \
     config set tls-floor off\r\n";
+
+/// The same while the cluster has no access policy.
+const LACKS_TLS_ERROR: &[u8] =
+    b"-DENIED the cluster requires TLS, but this node's settings do not. Correct tls.clients, and \
+    restart it. To do without, first set tls.clients to preferred on all nodes\r\n";
 
 /// Explains why a node refuses clients if the cluster requires a password without holding one.
 const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluster requires one. Set \
@@ -264,7 +270,8 @@ impl AccessControl {
     pub fn refusal_of(&self, transport: Transport) -> Option<&'static [u8]> {
         let in_force = self.in_force();
         if transport.tls < in_force.tls {
-            return Some(BELOW_TLS_FLOOR_ERROR);
+            let has_floor = self.deviation.get() != Some(Key::Tls);
+            return Some(if has_floor { BELOW_TLS_FLOOR_ERROR } else { LACKS_TLS_ERROR });
         }
         (in_force.is_protected && !transport.is_loopback).then_some(PROTECTED_MODE_ERROR)
     }

@@ -148,10 +148,8 @@ impl<'a> Assessment<'a> {
 
     /// Returns which clients a member refuses, as far as this node knows.
     pub fn refused_clients(&self, node: NodeId) -> RefusedClients {
-        match node == self.view.replica().id {
-            true => self.tables.refused_clients,
-            false => self.view.peers.refused_clients(node),
-        }
+        let found = self.tables.refused_clients.get(&node).copied().unwrap_or_default();
+        found.max(self.view.peers.refused_clients(node))
     }
 
     /// Returns what a leader tells its Raft core about the other voters: which of them may not lead,

@@ -17,6 +17,9 @@ pub mod report;
 mod standby_lags;
 pub mod verdict;
 
+use std::collections::BTreeMap;
+
+use messages::NodeId;
 use messages::health::RefusedClients;
 use states::{Replica, Time};
 
@@ -32,8 +35,8 @@ use crate::group::view::ClusterView;
 /// What a node remembers about the health of the members.
 pub(super) struct HealthTables {
     pub handshake: Handshake,
-    /// Which clients this node refuses.
-    pub refused_clients: RefusedClients,
+    /// Which clients this node refuses, and other members as far as its host can tell.
+    pub refused_clients: BTreeMap<NodeId, RefusedClients>,
     pub standby_lags: StandbyLags,
     watermark: Watermark,
     new_voters: NewVoters,
@@ -50,7 +53,7 @@ impl HealthTables {
                 settings.known_incarnations.clone(),
                 replica,
             ),
-            refused_clients: RefusedClients::None,
+            refused_clients: BTreeMap::new(),
             standby_lags: StandbyLags::default(),
             watermark: Watermark::default(),
             new_voters: NewVoters::new(replica.membership()),

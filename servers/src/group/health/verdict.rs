@@ -194,7 +194,7 @@ impl Situation {
         let members = &*self.membership;
         let refusing = &self.evidence.refusing_clients;
         let refused = |node| refusing.iter().find(|it| it.0 == node).map(|it| it.1);
-        let is_misconfigured = |node| refused(node) == Some(RefusedClients::All);
+        let is_misconfigured = |node| refused(node) >= Some(RefusedClients::Most);
         let serving = self.without_relying_on(is_misconfigured);
         let serves = |node: &NodeId| {
             self.is_reliable_voter(*node)
@@ -206,10 +206,12 @@ impl Situation {
         if !refusing.is_empty() {
             survives = survives.min((servers - 1).max(0));
         }
-        let is_dispensable = |node: &NodeId| match is_misconfigured(*node) {
+        let is_dispensable = |node: &NodeId| match refused(*node) {
+            // In a tie, this may be the only node that has the clients' password.
+            Some(RefusedClients::Most) if servers == 0 && self.is_reliable_voter(*node) => false,
             // Stopping such a node only takes a vote away, and is the way to repair it.
-            true => self.is_dispensable(*node),
-            false => serving.is_dispensable(*node),
+            _ if is_misconfigured(*node) => self.is_dispensable(*node),
+            _ => serving.is_dispensable(*node),
         };
         let hears_quorum = |leader| quorum::is_quorum(members, |it| self.are_connected(leader, it));
         let is_relied_on = |node: &NodeId| survives > 0 && self.is_reliable_voter(*node);

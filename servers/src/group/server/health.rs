@@ -1,6 +1,8 @@
 //! Connects [`integrity`](crate::group::integrity) and [`health`](crate::group::health) with the
 //! Raft core and the outbox.
 
+use std::collections::BTreeMap;
+
 use messages::health::{HealthReport, RefusedClients};
 use messages::outcomes::Fitness;
 use messages::{Content, NodeId};
@@ -13,9 +15,9 @@ use crate::group::integrity::local_state::HealthEvent;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    /// Records which clients this node refuses. It then leads only if no other node would serve
-    /// them, but it still campaigns: an operator needs a leader to repair that.
-    pub fn set_refused_clients(&mut self, refused: RefusedClients) {
+    /// Records which clients this node and other members refuse. Such a node leads only if no other
+    /// would serve them, but it still campaigns: an operator needs a leader to repair that.
+    pub fn set_refused_clients(&mut self, refused: BTreeMap<NodeId, RefusedClients>) {
         self.health.refused_clients = refused;
         self.checks.digests.repeat_report();
     }
@@ -98,7 +100,7 @@ impl<M: StateMachine> Server<M> {
             upgrade_consent: self.admin.upgrade.consent(),
             fitness,
             port_settings: self.settings.port_settings,
-            refused_clients: self.health.refused_clients,
+            refused_clients: self.members().refused_clients(view.replica().id),
             handicap: self.leadership.reported_handicap(),
             ..of_data
         };

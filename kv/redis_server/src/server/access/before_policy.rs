@@ -1,19 +1,22 @@
-//! Finds a mistake in this node's settings while its cluster serves without an access policy, as it
-//! does during an upgrade from level 14. The log holds no settings then, so they are compared with
-//! those in the voters' health reports.
+//! Finds mistakes in the members' settings while their cluster serves without an access policy, as it
+//! does during an upgrade from level 14. The log holds no settings then, so those in the
+//! health reports are compared.
 
-use messages::ClusterId;
-use messages::health::{ClientAccess, PasswordFingerprint, PortSettings};
+use std::collections::BTreeMap;
+
+use messages::health::{ClientAccess, PasswordFingerprint, PortSettings, RefusedClients};
+use messages::{ClusterId, Membership, NodeId, NodeKind};
+use servers::monitoring::failure_detector::{MemberState, Presence};
 use store::users::UserId;
 use store::users::access_policy::{Key, TlsFloor, salted};
 use store::users::rule::PasswordHash;
 
+use super::mismatch::{AccessMismatch, DefaultUser};
 use super::{Access, AccessControl, hash_password};
 
-fn admitting(password: &PasswordHash, cluster: ClusterId) -> ClientAccess {
+fn fingerprint(password: &PasswordHash, cluster: ClusterId) -> PasswordFingerprint {
     let salted = salted(password, cluster.0);
-    let fingerprint = u64::from_le_bytes(std::array::from_fn(|at| salted[at]));
-    ClientAccess::Password(PasswordFingerprint(fingerprint))
+    PasswordFingerprint(u64::from_le_bytes(std::array::from_fn(|at| salted[at])))
 }
 
 impl Access {
@@ -21,7 +24,9 @@ impl Access {
     pub fn port_settings(&self, cluster: ClusterId) -> PortSettings {
         let access = match &self.password {
             _ if self.is_witness => ClientAccess::Unknown,
-            Some(password) => admitting(&hash_password(password.expose()), cluster),
+            Some(password) => {
+                ClientAccess::Password(fingerprint(&hash_password(password.expose()), cluster))
+            }
             None if self.protected => ClientAccess::Loopback,
             None => ClientAccess::Everyone,
         };
@@ -30,41 +35,52 @@ impl Access {
 }
 
 impl AccessControl {
-    /// Records the setting, if any, in which this node differs from the `voters` of `cluster`.
-    pub fn compare_with(&self, cluster: ClusterId, own: ClientAccess, voters: &[PortSettings]) {
-        let users = self.mirror.users();
-        let key = if users.agreed_policy().is_some() || self.is_witness {
-            None
-        } else if self.tls == TlsFloor::Off
-            && 2 * voters.iter().filter(|it| it.requires_tls).count() > voters.len()
-        {
-            // On purpose, TLS is first made optional on all nodes.
-            Some(Key::Tls)
-        } else {
-            let default = users.get(UserId::DEFAULT).filter(|user| user.is_on);
-            let listed = default.iter().flat_map(|user| &user.passwords);
-            let listed = Vec::from_iter(listed.map(|it| admitting(it, cluster)));
-            let is_locked = self.in_force().is_locked_by_users;
-            let is_refused = |other: &ClientAccess| match other {
-                ClientAccess::Unknown => false,
-                ClientAccess::Password(_) => {
-                    default.is_some()
-                        && !users.node_passwords().are_revoked
-                        && !listed.contains(other)
-                }
-                ClientAccess::Everyone | ClientAccess::Loopback => !is_locked,
+    /// Returns the members that refuse clients which the voters admit, and records in which setting
+    /// this node does.
+    pub fn compare_members(
+        &self,
+        cluster: ClusterId,
+        membership: &Membership,
+        presence: &Presence,
+    ) -> BTreeMap<NodeId, RefusedClients> {
+        let has_policy = self.mirror.users().agreed_policy().is_some();
+        let voters = presence.iter().filter(|(node, _)| membership.is_voter(**node));
+        let voters = Vec::from_iter(voters.map(|(_, seen)| seen));
+        let mut mismatches = BTreeMap::new();
+        if !has_policy && !self.has_never_fetched_users() {
+            let data_voters = voters.iter().filter(|it| it.kind.holds_data());
+            let accesses = Vec::from_iter(data_voters.map(|it| it.port_settings.access));
+            let user = self.default_user(cluster);
+            let judge = |(node, seen): (&NodeId, &MemberState)| {
+                // A standby serves the clients of another site.
+                let peers = if seen.kind == NodeKind::Standby { &[] } else { &accesses[..] };
+                Some((*node, user.mismatch(seen.port_settings.access, peers)?))
             };
-            let holders = |access| voters.iter().filter(|it| it.access == access).count();
-            let mut others = voters.iter().map(|it| it.access).filter(|it| *it != own);
-            // A node that has a password of `default` is ahead of the others in a rotation.
-            let rival = others.find(|it| is_refused(it) && holders(*it) >= holders(own));
-            rival.filter(|_| !listed.contains(&own)).map(|rival| match (own, rival) {
-                (ClientAccess::Password(_), _) | (_, ClientAccess::Password(_)) => Key::Password,
-                _ => Key::Protected,
-            })
+            mismatches.extend(presence.iter().filter_map(judge));
+        }
+        // On purpose, TLS is first made optional on all nodes.
+        let lacks_tls = self.tls == TlsFloor::Off
+            && 2 * voters.iter().filter(|it| it.port_settings.requires_tls).count() > voters.len();
+        let key = match mismatches.get(&self.node) {
+            _ if lacks_tls && !has_policy && !self.is_witness => Some(Key::Tls),
+            Some(AccessMismatch::Protected) => Some(Key::Protected),
+            other => other.map(|_| Key::Password),
         };
         if self.deviation.replace(key) != key {
             self.in_force.take();
+        }
+        mismatches.into_iter().map(|(node, mismatch)| (node, mismatch.refused())).collect()
+    }
+
+    fn default_user(&self, cluster: ClusterId) -> DefaultUser {
+        let users = self.mirror.users();
+        let enabled = users.get(UserId::DEFAULT).filter(|user| user.is_on);
+        let passwords = enabled.into_iter().flat_map(|user| &user.passwords);
+        let is_locked = self.in_force().is_locked_by_users;
+        DefaultUser {
+            passwords: is_locked.then(|| passwords.map(|it| fingerprint(it, cluster)).collect()),
+            requires_node_password: users.requires_node_password(),
+            ignores_node_passwords: enabled.is_none() || users.node_passwords().are_revoked,
         }
     }
 }

@@ -36,7 +36,6 @@ impl AccessControl {
             None if !self.is_settled.get() && self.warning.borrow().is_some() => {
                 RefusedClients::All
             }
-            None if self.deviation.get().is_some() => RefusedClients::Some,
             _ => RefusedClients::None,
         }
     }

@@ -33,16 +33,19 @@ pub struct NodeBackend {
 }
 
 impl NodeBackend {
-    /// Keeps the node informed of the size of its next snapshot, and of the clients that it refuses.
+    /// Keeps the node informed of the size of its next snapshot, and of who refuses clients.
     pub async fn report_to_node(self: Rc<Self>) {
-        let mut reported = None;
+        let (mut reported, mut presence) = (None, self.admin.mailbox.published().presence());
         loop {
             self.admin.mailbox.note_data_size(self.server.used_memory());
-            let current = self.server.refused_clients();
-            if reported.replace(current) != Some(current) {
-                self.admin.mailbox.set_refused_clients(current);
+            let current = self.server.refused_clients(&self.status().membership);
+            if reported.as_ref() != Some(&current) {
+                self.admin.mailbox.set_refused_clients(reported.insert(current).clone());
             }
-            lazy_timer::sleep(Duration::from_secs(1)).await;
+            tokio::select! {
+                () = lazy_timer::sleep(Duration::from_secs(1)) => {}
+                Ok(()) = presence.changed() => {}
+            }
         }
     }
 
