@@ -36,8 +36,9 @@ pub struct MemberRoles {
 /// the later one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mandate {
-    /// 0 for the first cluster of a service. A restore in place adds 1, and a command that replaces
-    /// absent hosts takes the clock, in microseconds since 1970.
+    /// 0 for the first cluster of a service. A restore in place only counts, and a command that
+    /// replaces absent hosts takes the clock, in microseconds since 1970. A new cluster gets an odd
+    /// epoch, and one that is chosen again an even one.
     pub epoch: u64,
     /// The chosen cluster.
     pub cluster: ClusterId,

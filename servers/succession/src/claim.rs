@@ -7,6 +7,7 @@ use messages::{ClusterId, Mandate};
 
 use crate::Lineage;
 use crate::command::join_names;
+use crate::lineage::founding_epoch;
 
 /// The mandate and the predecessors of a cluster whose id is not known yet. The default is that of
 /// a copy, which begins a service of its own, and stops nobody.
@@ -97,7 +98,7 @@ impl Claim {
         // A restore in place only counts, so that leftover directories outrank no forced choice.
         let epoch = latest.epoch.saturating_add(1).max(if is_forced { clock } else { 0 });
         let predecessors = known.chain([continued]).flat_map(Lineage::clusters).collect();
-        Ok(Claim { epoch, service: latest.service, predecessors })
+        Ok(Claim { epoch: founding_epoch(epoch), service: latest.service, predecessors })
     }
 
     /// Returns the claim with which a cluster that runs has begun.

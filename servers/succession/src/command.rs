@@ -129,8 +129,6 @@ pub struct Host {
     pub is_outdated: bool,
     /// Whether the node's version is too old to store a mandate.
     pub lacks_mandates: bool,
-    /// Whether version 0.6.0 supports the cluster's level, so that other hosts may still run it.
-    pub is_at_old_level: bool,
     /// Microseconds by which the node's clock is ahead of the command's.
     pub clock_ahead: i64,
     /// The free space on the node's disk, in bytes.
@@ -228,10 +226,9 @@ pub struct Command {
     without: BTreeSet<String>,
     /// The cluster that is replaced or kept, or for [`Goal::Rejoin`] joined.
     cluster: ClusterId,
-    /// The time at which the command began, in microseconds.
-    clock: u64,
-    /// The lowest epoch that no node knew then.
-    next_epoch: u64,
+    /// The lowest epoch for a choice that replaces absent hosts: the time at which the command began,
+    /// unless a node knew a later epoch then.
+    forced_epoch: u64,
     /// The nodes that have been sent a request. They do not answer while they move their files.
     requested_nodes: BTreeSet<String>,
     /// The successors that this command has planned. For `--cancel` and `--resume`, the successors
@@ -289,8 +286,7 @@ impl Command {
             at,
             without,
             cluster,
-            clock: now.0.saturating_add_signed(ahead),
-            next_epoch: later.max().unwrap_or_default(),
+            forced_epoch: later.fold(now.0.saturating_add_signed(ahead), u64::max),
             requested_nodes,
             successors,
             planned,

@@ -46,6 +46,7 @@ impl TakeoverState {
         if mandate.epoch == 0 || mandate <= own.mandate {
             return next;
         }
+        let mandate = own.undoing(mandate).unwrap_or(mandate);
         let plan = self.accepted_plan(cluster);
         // A node that enters the successor of its plan, and then goes back, must not stay stopped.
         if plan.is_none_or(|plan| plan.to != mandate.cluster) {

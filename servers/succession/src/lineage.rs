@@ -6,10 +6,20 @@ use std::collections::BTreeSet;
 use messages::{ClusterId, Mandate, MemberRoles, Supersession};
 
 /// The epochs of clusters that have no recorded mandate are multiples of this. They are above every
-/// count of restores, and leave room for the seconds since 1970.
+/// count of restores, and leave room for restores in place.
 const DERIVED_EPOCH_STEP: u64 = 1 << 32;
 /// The epochs that were taken from a clock are above this.
 const LAST_DERIVED_EPOCH: u64 = 1 << 48;
+
+/// Returns the first epoch from `lowest` on with which a cluster may begin. These are the odd ones.
+pub(crate) fn founding_epoch(lowest: u64) -> u64 {
+    lowest | 1
+}
+
+/// Returns the first epoch from `lowest` on with which an existing cluster may be chosen again.
+pub(crate) fn resuming_epoch(lowest: u64) -> u64 {
+    lowest.saturating_add(lowest % 2)
+}
 
 /// What a node knows of its cluster's place in a service, and tells other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -59,14 +69,11 @@ impl Lineage {
         Lineage::new(successor, Mandate::default(), predecessors, false).mandate
     }
 
-    /// Returns an epoch for a takeover at this time that a `--resume` of version 0.6.0 outranks.
-    /// `clock` is in microseconds.
-    pub(crate) fn derived_epoch_of(&self, successor: ClusterId, clock: u64) -> u64 {
-        self.presumed_mandate_of(successor).epoch + clock / 1_000_000 % DERIVED_EPOCH_STEP
-    }
-
     /// Returns the mandate that a node with this lineage keeps after it has heard from another.
     pub fn after_hearing(&self, other: &Lineage) -> Mandate {
+        if let Some(resumed) = self.undoing(other.mandate).or_else(|| other.undoing(self.mandate)) {
+            return resumed;
+        }
         if other.has_passed(self) {
             let next = self.mandate.epoch.saturating_add(1);
             return Mandate { epoch: other.mandate.epoch.max(next), ..other.mandate };
@@ -82,6 +89,19 @@ impl Lineage {
         };
         let presumed = other.inherited.iter().filter(is_news);
         presumed.map(|it| self.presumed_mandate_of(it.successor)).fold(self.mandate, Mandate::max)
+    }
+
+    /// Returns the mandate that records a `--resume` by version 0.6.0, if that has kept this cluster,
+    /// or one that it continues, in the place of the one that began with `mandate`. Such a choice has
+    /// no time, but it came after the beginning of each cluster that it names.
+    pub(crate) fn undoing(&self, mandate: Mandate) -> Option<Mandate> {
+        let is_undone = self.mandate.epoch < LAST_DERIVED_EPOCH
+            && mandate.epoch >= LAST_DERIVED_EPOCH
+            && mandate.epoch == founding_epoch(mandate.epoch)
+            && self.successor().is_none()
+            && self.predecessors.contains(&mandate.cluster);
+        let epoch = resuming_epoch(mandate.epoch);
+        is_undone.then_some(Mandate { epoch, cluster: self.cluster, ..mandate })
     }
 
     /// Returns whether this cluster has replaced the one that `old` has chosen, although its derived

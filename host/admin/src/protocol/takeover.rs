@@ -8,7 +8,7 @@ pub mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, Level, MemberRoles, NodeId, NodeKind, Sites};
+use messages::{ClusterId, Contact, MemberRoles, NodeId, NodeKind, Sites};
 use serde::{Deserialize, Serialize};
 use states::WallTime;
 use succession::TakeoverState;
@@ -141,7 +141,6 @@ impl State {
             uploads: details.uploads.as_ref().map(|uploads| uploads.states.clone()),
             lineage: takeover_state.lineage(cluster, &roles),
             lacks_mandates: self.mandate.is_none(),
-            is_at_old_level: level.is_some_and(|level| Level(level) < Level::FIFTEENTH),
             last: position(self.last),
             takeover_state,
             members: members.iter().map(|row| (row.name.clone(), role(row))).collect(),

@@ -85,9 +85,8 @@ impl Context {
                 && its.lineage.after_hearing(&own.lineage) > its.lineage.mandate
         };
         for (address, its) in round.reports_by_address().filter(|(_, its)| is_behind(its)) {
-            let stops =
-                its.lineage.successor().is_none() && own.lineage.mandate.cluster != its.cluster;
             let mut mandate = its.lineage.after_hearing(&own.lineage);
+            let stops = its.lineage.successor().is_none() && mandate.cluster != its.cluster;
             let mut hosts = addresses(own);
             let is_outdated = its.supported < Level::FIFTEENTH;
             if is_outdated {

@@ -8,6 +8,7 @@ use messages::{ClusterId, LogPosition, Mandate, Sites};
 use super::liveness::followed_leader;
 use super::view::{Decision, View};
 use super::{Host, Role, Step, agreed_clock, request_step};
+use crate::lineage::founding_epoch;
 use crate::{Plan, Request};
 
 /// How far the new voters' clocks may be ahead of most other clocks, in microseconds. It is well
@@ -172,14 +173,9 @@ impl View<'_> {
             Plan { from, to, mandate, last, voters, replaces, sites, upload }.with_ids(&[from])
         });
         let service = self.informed(&founder.lineage).mandate.service;
-        let epoch = if founder.is_at_old_level {
-            // The voters may run version 0.6.0, whose `--resume` could never outrank a clock.
-            let derived = founder.lineage.derived_epoch_of(plan.to, self.command.clock);
-            self.next_epoch(plan.to).max(derived)
-        } else {
-            self.forced_epoch(plan.to)
-        };
-        Ok(Plan { mandate: Some(Mandate { epoch, cluster: plan.to, service }), ..plan })
+        let epoch = founding_epoch(self.forced_epoch(plan.to));
+        let mandate = Mandate { epoch, cluster: plan.to, service };
+        Ok(Plan { mandate: Some(mandate), ..plan })
     }
 
     /// Completes the successor cluster. `known` is the node that knows most about it.

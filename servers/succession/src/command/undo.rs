@@ -9,6 +9,7 @@ use messages::Mandate;
 use super::view::{Decision, View, superseded_by};
 use super::{Goal, Host, Role, Step, join_names, request_step};
 use crate::Request;
+use crate::lineage::resuming_epoch;
 
 impl View<'_> {
     pub(super) fn undo(self) -> Decision {
@@ -62,7 +63,7 @@ impl View<'_> {
         // A plain `--cancel` has heard from every participant, so it need not outrank anybody.
         let is_choice = self.command.goal == Goal::Resume
             || (is_unfinished && !self.command.without.is_empty());
-        let epoch = if is_choice { self.forced_epoch(cluster) } else { latest.epoch };
+        let epoch = resuming_epoch(self.forced_epoch(cluster));
         let mandate = if is_choice { Mandate { epoch, cluster, ..latest } } else { latest };
         if mandate.cluster != cluster {
             return Err(superseded_by(mandate.cluster));

@@ -63,20 +63,15 @@ impl<'a> View<'a> {
         self.informed(successor).successor() == Some(self.command.cluster)
     }
 
-    /// Returns the epoch with which `chosen` also outranks the earlier choices that no node knows.
-    pub fn forced_epoch(self, chosen: ClusterId) -> u64 {
-        self.next_epoch(chosen).max(self.command.clock)
-    }
-
     /// Returns the epoch with which `chosen` outranks every other cluster or plan that a node knows.
-    pub fn next_epoch(self, chosen: ClusterId) -> u64 {
+    pub fn forced_epoch(self, chosen: ClusterId) -> u64 {
         let known = self.all().flat_map(|host| {
             let planned = host.takeover_state.plan.as_ref().and_then(|plan| plan.mandate);
             let others = planned.into_iter().chain([host.lineage.mandate]);
             let others = others.filter(move |it| it.cluster != chosen).map(|it| it.epoch);
             others.chain([host.takeover_state.withdrawn_epoch])
         });
-        known.map(|epoch| epoch.saturating_add(1)).fold(self.command.next_epoch, u64::max)
+        known.map(|epoch| epoch.saturating_add(1)).fold(self.command.forced_epoch, u64::max)
     }
 
     pub fn has_withdrawn(self, name: &str, plan: &Plan) -> bool {

@@ -73,7 +73,7 @@ fn a_takeover_that_would_fail_or_do_harm_is_refused_with_its_cause() {
 
 #[test]
 fn resuming_outranks_the_clock_and_all_that_the_nodes_know() {
-    for (known, expected) in [(0, NOW.0), (2 * NOW.0, 2 * NOW.0 + 1)] {
+    for (known, expected) in [(0, NOW.0), (2 * NOW.0, 2 * NOW.0 + 2)] {
         let mut hosts = standbys();
         hosts[1].takeover_state.withdrawn_epoch = known;
         let Step::Order(orders) = first_step(Goal::Resume, &[], &hosts) else { panic!("no order") };
@@ -83,49 +83,6 @@ fn resuming_outranks_the_clock_and_all_that_the_nodes_know() {
         };
         assert_eq!(orders, ["b", "c"].map(|name| (name.to_owned(), resume.clone())));
     }
-}
-
-#[test]
-fn a_resume_by_version_0_6_outranks_a_takeover_at_its_level_but_no_later_choice() {
-    let successor = |is_at_old_level, seconds: u64| {
-        let mut hosts = standbys();
-        hosts.iter_mut().for_each(|host| host.is_at_old_level = is_at_old_level);
-        let now = states::WallTime(NOW.0 + seconds * 1_000_000);
-        let command = Command::new(Goal::Force, [].into(), &hosts, [].into(), now);
-        let step = command.expect("a cluster").next(&hosts);
-        let Step::Order(orders) = step else { panic!("{step:?}") };
-        let Request::Prepare(plan) = &orders[0].1 else { panic!("{orders:?}") };
-        plan.lineage()
-    };
-    let abandoned = successor(true, 0);
-    assert!(abandoned.replaces(&Lineage::first(CLUSTER)));
-    assert!(successor(true, 1).mandate > abandoned.mandate);
-    assert_eq!(successor(false, 0).mandate.epoch, NOW.0);
-
-    let file = TakeoverState {
-        abandoned: [(CLUSTER, abandoned.cluster)].into(),
-        ..TakeoverState::default()
-    };
-    let resumed = file.lineage(CLUSTER, &messages::MemberRoles::default());
-    let in_place = succession::RestoreFacts {
-        directories: std::slice::from_ref(&resumed),
-        omitted: &BTreeSet::new(),
-        names_omitted: false,
-        superseded: None,
-        clock: NOW.0,
-    };
-    let (claim, cluster) = (succession::Claim::of_restore(in_place).unwrap(), ClusterId(77));
-    let restored = Lineage {
-        cluster,
-        mandate: claim.mandate(cluster),
-        predecessors: claim.predecessors,
-        ..Lineage::default()
-    };
-    for kept in [&resumed, &restored] {
-        assert!(kept.replaces(&abandoned) && !abandoned.replaces(kept), "{kept:?}");
-    }
-    let chosen_again = chosen(abandoned.cluster, CLUSTER, NOW.0);
-    assert!(file.after_hearing(&resumed, [&chosen_again]).stop.is_some());
 }
 
 #[test]
@@ -142,6 +99,7 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
         old_hosts: ["a:1".to_owned()].into(),
     };
     let mandate = plan.mandate.unwrap();
+    assert_eq!(mandate.epoch, NOW.0 + 1);
     let requests = [
         Request::Prepare(plan.clone()),
         Request::Prepare(Plan { upload: Some(upload), ..plan.clone() }),

@@ -20,13 +20,13 @@ fn only_a_flag_replaces_absent_hosts_and_unclear_restores_are_refused() {
     // The directory, the flag or fact about an absent member, the source of `--supersede`.
     for (directory, absent, superseded, expected) in [
         (None, "", None, Ok((0, 0))),
-        (own, "", None, Ok((1, 4))),
-        (own, "--without", None, Ok((1, CLOCK))),
-        (None, "", first, Ok((1, CLOCK))),
-        (None, "--without", first, Ok((1, CLOCK))),
-        (own, "unlisted", first, Ok((1, CLOCK))),
-        (Some(&stopped), "", first, Ok((1, CLOCK))),
-        (Some(&other), "", first, Ok((1, CLOCK))),
+        (own, "", None, Ok((1, 5))),
+        (own, "--without", None, Ok((1, CLOCK + 1))),
+        (None, "", first, Ok((1, CLOCK + 1))),
+        (None, "--without", first, Ok((1, CLOCK + 1))),
+        (own, "unlisted", first, Ok((1, CLOCK + 1))),
+        (Some(&stopped), "", first, Ok((1, CLOCK + 1))),
+        (Some(&other), "", first, Ok((1, CLOCK + 1))),
         (None, "--without", None, Err("all nodes are empty")),
         (own, "unlisted", None, Err("has members that cluster.members lacks")),
         (Some(&stopped), "", None, Err("has stopped for cluster")),
@@ -117,4 +117,34 @@ fn a_cluster_that_version_0_6_has_resumed_stops_for_a_restore_of_its_backup() {
         Some(ClusterId(3))
     );
     assert_eq!(moved.informed_by([&resumed, &abandoned]), moved);
+}
+
+#[test]
+fn a_resume_by_version_0_6_outranks_the_beginning_of_the_abandoned_cluster_but_no_later_choice() {
+    let (state, resumed) = old_node(1, &[], &[], json!({ "abandoned": [["1", "2"]] }));
+    let in_place = RestoreFacts {
+        directories: std::slice::from_ref(&resumed),
+        omitted: &BTreeSet::new(),
+        names_omitted: false,
+        superseded: None,
+        clock: CLOCK,
+    };
+    let (claim, cluster) = (Claim::of_restore(in_place).unwrap(), ClusterId(3));
+    let (mandate, predecessors) = (claim.mandate(cluster), claim.predecessors);
+    let restored = Lineage { cluster, mandate, predecessors, ..Lineage::default() };
+    let successor = |cluster, epoch| Lineage {
+        predecessors: [ClusterId(1)].into(),
+        ..chosen(ClusterId(cluster), ClusterId(1), epoch)
+    };
+    let abandoned = successor(2, CLOCK + 1);
+    for (state, kept) in [(&state, &resumed), (&TakeoverState::default(), &restored)] {
+        assert!(kept.replaces(&abandoned) && !abandoned.replaces(kept), "{kept:?}");
+        let told = state.after_notice(kept, abandoned.mandate);
+        assert_eq!((told.stop, told.mandate), (None, abandoned.after_hearing(kept)));
+        assert_eq!(told, state.after_hearing(kept, [&abandoned]));
+        for later in [successor(2, CLOCK + 8), successor(4, CLOCK + 9)] {
+            assert!(later.replaces(kept) && !kept.replaces(&later), "{kept:?} {later:?}");
+            assert!(state.after_notice(kept, later.mandate).stop.is_some());
+        }
+    }
 }
