@@ -152,10 +152,12 @@ impl Worker {
     }
 }
 
-/// Returns whether a fault can explain an error. `OOM` also stands for full disks.
+/// Returns whether a fault can explain an error. `OOM` also stands for full disks. After the proxy
+/// has moved a connection, a refusal has the code `ERR`, so that no client resends its pipeline.
 pub fn is_transient(error: &str) -> bool {
     let codes = ["UNCERTAIN", "CLUSTERDOWN", "LOADING", "TRYAGAIN", "OOM"];
-    codes.iter().any(|code| error.starts_with(code)) && !error.contains("maxmemory")
+    let is_refusal = error.starts_with("ERR ") && error.contains("; not applied");
+    (is_refusal || codes.iter().any(|code| error.starts_with(code))) && !error.contains("maxmemory")
 }
 
 pub fn client(addresses: &[String]) -> Result<Cluster> {
