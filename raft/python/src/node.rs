@@ -238,10 +238,14 @@ impl Node {
             match tokio::time::timeout(timeout, handle.ready()).await {
                 Ok(Ok(())) => OperationOutcome::of(&()),
                 // A node whose program is refused keeps running.
-                Ok(Err(error)) => match tokio::time::timeout(Duration::ZERO, handle.ended()).await {
-                    Ok(end) => OperationOutcome::Failed(Failure::Stopped, calls::stop_cause(end)),
-                    Err(_) => OperationOutcome::Failed(Failure::Other, error.to_string()),
-                },
+                Ok(Err(error)) => {
+                    match tokio::time::timeout(Duration::ZERO, handle.ended()).await {
+                        Ok(end) => {
+                            OperationOutcome::Failed(Failure::Stopped, calls::stop_cause(end))
+                        }
+                        Err(_) => OperationOutcome::Failed(Failure::Other, error.to_string()),
+                    }
+                }
                 Err(_) => handle.why_not_ready().map_or(OperationOutcome::of(&()), |why| {
                     OperationOutcome::Failed(
                         Failure::Unavailable,
