@@ -58,7 +58,7 @@ impl AccessControl {
             };
             mismatches.extend(presence.iter().filter_map(judge));
         }
-        // On purpose, TLS is first made optional on all nodes.
+        // An operator who disables TLS first makes it optional on all nodes, so this is a mistake.
         let lacks_tls = self.tls == TlsFloor::Off
             && 2 * voters.iter().filter(|it| it.port_settings.requires_tls).count() > voters.len();
         let key = match mismatches.get(&self.node) {
